@@ -14,6 +14,8 @@ package struct TestSuccession: Succession {
 
     package func hasEnded(_ silo: String, generation: Int64) -> Bool { ended.contains(silo) }
 
+    package func leaseLeft(ofGeneration generation: Int64?) -> Duration { .zero }
+
     package func clear(_ rival: PartitionClaim, of partition: Int32) async throws(EventLogError) -> Clearance? {
         await body(rival)
     }

@@ -62,6 +62,18 @@ import Testing
 
     // MARK: Generations
 
+    @Test func aSiloKnowsOfAPredecessorThatHasEndedAndOfNoOther() throws {
+        try directory.make(directory.nodeDirectory)
+        do {
+            let first = try #require(directory.lock(silo: "silo-1", generation: 1))
+            #expect(first.endedGeneration == nil)
+            #expect(directory.lock(silo: "silo-1", generation: 2) == nil, "the first one lives")
+            extendLifetime(first)
+        }
+        #expect(directory.lock(silo: "silo-1", generation: 3)?.endedGeneration == 1, "the second one may live")
+        #expect(directory.lock(silo: "silo-2", generation: 4)?.endedGeneration == nil)
+    }
+
     @Test func generationsGrowAlsoWhenTheClockGoesBack() throws {
         func next(_ milliseconds: Int64, _ node: String = "silo-1") throws -> Int64 {
             try NodeGeneration.next(of: node, in: directory, now: Timestamp(millisecondsSinceEpoch: milliseconds))

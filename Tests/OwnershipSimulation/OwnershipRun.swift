@@ -106,9 +106,12 @@ package final class OwnershipRun {
         lastGeneration = max(lastGeneration + 1, 1_000 + world.time / 1_000)
         let host = VirtualHost(name, in: world, drift: world.between(-10_000, 10_000))
         let holder = Holder(gossip)
+        // Half of the time it starts where the last one ran, and knows if that has ended.
+        let ended = network.processes[name].flatMap { !$0.isUp && world.happens(0.5) ? $0.generation : nil }
         guard
             let process = try? SiloProcess(
-                name, generation: lastGeneration, on: host, kafka: kafka, network: network.link(from: host),
+                name, generation: lastGeneration, endedGeneration: ended, on: host, kafka: kafka,
+                network: network.link(from: host),
                 settings: settings, leaving: { _ in if let process = holder.process { holder.gossip.leaving(process) } }
             )
         else { return nil }

@@ -28,12 +28,14 @@ final class SiloProcess: @unchecked Sendable {
     private var lastCall = 0
 
     init(
-        _ name: String, generation: Int64, on host: VirtualHost, kafka: ModelKafka, network: any SiloNetwork,
+        _ name: String, generation: Int64, endedGeneration: Int64?, on host: VirtualHost, kafka: ModelKafka,
+        network: any SiloNetwork,
         settings: OwnershipSettings, leaving: @escaping @Sendable (Bool) async -> Void
     ) throws {
         (self.name, self.generation, self.host) = (name, generation, host)
         var configuration = SiloConfiguration(
             nodeID: name, generation: generation, kafka: KafkaConfiguration(bootstrapServers: "model", clientID: name))
+        configuration.endedGeneration = endedGeneration
         configuration.partitionCount = settings.partitionCount
         configuration.standbys = settings.standbys
         configuration.workflows = []

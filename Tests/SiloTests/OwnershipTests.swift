@@ -262,7 +262,7 @@ import Testing
         let configuration = SiloConfiguration(nodeID: "silo-1", generation: 1)
         let partitions = SiloPartitions(
             configuration, logger: bench.runtime.logger, liveness: { SiloLiveness(start: .now) },
-            canCommit: { canCommit.value }, proveEpoch: { true }, make: { _ in bench.runtime })
+            canCommit: { canCommit.value }, hasOutlasted: { _ in true }, make: { _ in bench.runtime })
         let request = ReleaseRequest(partition: 0, nominee: "silo-2")
         #expect(await !partitions.release(request), "a commit of an earlier epoch may still be on its way")
         canCommit.use { $0 = true }
@@ -282,7 +282,7 @@ import Testing
         let configuration = SiloConfiguration(nodeID: "silo-1", generation: 2)
         let partitions = SiloPartitions(
             configuration, logger: bench.runtime.logger, liveness: { SiloLiveness(start: .now) }, canCommit: { true },
-            proveEpoch: {
+            hasOutlasted: { _ in
                 proofs.use { $0 += 1 }
                 return isCurrent.value
             }, make: { _ in bench.runtime })
@@ -301,7 +301,7 @@ import Testing
         let configuration = SiloConfiguration(nodeID: "silo-1", generation: 1)
         let partitions = SiloPartitions(
             configuration, logger: bench.runtime.logger, liveness: { SiloLiveness(start: .now) },
-            canCommit: { true }, proveEpoch: { true }, make: { _ in bench.runtime })
+            canCommit: { true }, hasOutlasted: { _ in true }, make: { _ in bench.runtime })
         let rival = SiloView.Silo(id: "silo-2")
         await partitions.follow(SiloView(version: 2, silos: [rival]))
         await partitions.follow(SiloView(version: 1, silos: []))

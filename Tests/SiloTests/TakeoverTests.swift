@@ -70,18 +70,31 @@ import Testing
         _ log: MemoryLog = MemoryLog(), network: (any SiloNetwork)? = nil
     ) -> (SiloSuccession, Heartbeats) {
         let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
-        let configuration = SiloConfiguration(nodeID: "silo-1", generation: 1_000)
+        var configuration = SiloConfiguration(nodeID: "silo-1", generation: 1_000)
+        configuration.endedGeneration = 999
         let heartbeats = Heartbeats(
             configuration, sink: log.makeProducer("silo-1"),
             open: { () async throws(EventLogError) in
                 log.reader(of: TopicPartition(topic: Topics.silos, partition: 0))
             },
             codec: MemoryCodec(), lease: ServingLease(clocks: .system), logger: logger)
+        let lane = TransactionLane(logger: logger, on: configuration.executor) { () async throws(EventLogError) in
+            log.makeProducer("silo-1")
+        }
         let succession = SiloSuccession(
-            configuration, heartbeats: heartbeats, network: network, logger: logger, standing: { _ in .present },
+            configuration, lane: lane, heartbeats: heartbeats, network: network, logger: logger,
+            standing: { _ in .present },
             view: { SiloView(version: 1, silos: [SiloView.Silo(id: "silo-2")]) },
             makeProducer: { id throws(EventLogError) in log.makeProducer(id) })
         return (succession, heartbeats)
+    }
+
+    @Test func onlyTheLeaseOfAProcessThatMayLiveIsWaitedFor() async {
+        let (succession, _) = succession()
+        for over: Int64 in [999, 1_000] { #expect(await succession.leaseLeft(ofGeneration: over) == .zero) }
+        for other: Int64? in [998, 1_001, nil] {
+            #expect(await succession.leaseLeft(ofGeneration: other) > ServingLease.duration)
+        }
     }
 
     @Test func whoIsAskedToReleaseIsNamed() async throws {
@@ -218,7 +231,7 @@ import Testing
         for silo in ["silo-1", "silo-2"] { liveness.hear(silo, at: .now) }
         let partitions = SiloPartitions(
             configuration, logger: bench.runtime.logger, liveness: { [liveness] in liveness },
-            canCommit: { true }, proveEpoch: { true }, make: { _ in bench.runtime })
+            canCommit: { true }, hasOutlasted: { _ in true }, make: { _ in bench.runtime })
         // Tasks, because both go on while the test looks at what they do.
         let running = Task { await partitions.run() }
         await partitions.follow(SiloView(version: 1, silos: [SiloView.Silo(id: "silo-1")]))

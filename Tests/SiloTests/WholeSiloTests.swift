@@ -62,6 +62,24 @@ import Testing
         }
     }
 
+    /// The elder is fenced by the younger's start, and does not know before its next heartbeat.
+    @Test func aLivingPredecessorDoesNotAnswerWhatIsOutOfDate() async throws {
+        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let elder = try Silo.inMemory(log, codec: codec) { $0.heartbeatInterval = .seconds(1) }
+        let younger = try Silo.inMemory(log, codec: codec, generation: 2)
+        try await elder.serve {
+            await elder.waitUntilReady()
+            let before = try OrchestraClient(handler: elder).grain(Counter.self, key: "a")
+            #expect(try await before.send(Add(amount: 1)) == 1)
+            try await younger.serve {
+                await younger.waitUntilReady()
+                let after = try OrchestraClient(handler: younger).grain(Counter.self, key: "a")
+                #expect(try await after.send(Add(amount: 1)) == 2)
+                #expect((try? await before.ask(Total(), deadline: .milliseconds(100)).value) != 1)
+            }
+        }
+    }
+
     /// Views overtake each other on their way to a silo, also while it starts.
     @Test func anOlderViewIsPassedOverBeforeThereArePartitions() async throws {
         let silo = try Silo.inMemory(MemoryLog(), network: NoNetwork())

@@ -23,6 +23,8 @@ extension Node {
         let http = HTTPClient()
         var configuration = SiloConfiguration(
             nodeID: context.nodeID, generation: generation, kafka: context.kafka)
+        let held = context.directory.lock(silo: context.nodeID, generation: generation)
+        configuration.endedGeneration = held?.endedGeneration
         configuration.partitionCount = Int32(context.configuration[ConfigurationKeys.siloPartitions])
         configuration.replicationFactor = Int16(context.configuration[ConfigurationKeys.topicReplication])
         configuration.workflowRetention = context.configuration[ConfigurationKeys.workflowRetention]
@@ -66,6 +68,9 @@ extension Node {
                     "admin": "http://\(try await admin.address())",
                 ]
             },
-            close: { await http.close() })
+            close: {
+                await http.close()
+                extendLifetime(held)
+            })
     }
 }

@@ -9,7 +9,7 @@ import OrchestraCore
 ///   up.lock         held by the supervisor
 ///   broker/         the local broker's and registry's database
 ///   logs/           one file for each child
-///   nodes/          the last generation of each node
+///   nodes/          the last generation of each node, and the lock of each silo
 /// ```
 struct DataDirectory: Sendable {
     let path: String
@@ -55,6 +55,21 @@ struct DataDirectory: Sendable {
                 nextStep: "use it, stop it with Ctrl-C, or choose another --data-dir")
         }
         return DataDirectoryLock(file: file)
+    }
+
+    /// Takes the lock of a silo, and writes its generation into it. So the next process that gets it knows that this one has ended.
+    ///
+    /// - Returns: the lock, and the generation that had it before; `nil` while another process has it, or where there are no locks.
+    func lock(silo: String, generation: Int64) -> (lock: DataDirectoryLock, endedGeneration: Int64?)? {
+        let file = open("\(nodeDirectory)/\(silo).lock", O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
+        guard file >= 0 else { return nil }
+        let lock = DataDirectoryLock(file: file)
+        guard flock(file, LOCK_EX | LOCK_NB) == 0 else { return nil }
+        var (ended, own) = (Int64(0), generation)
+        let size = MemoryLayout<Int64>.size
+        let wasHeld = pread(file, &ended, size, 0) == size
+        guard pwrite(file, &own, size, 0) == size else { return nil }
+        return (lock, wasHeld ? ended : nil)
     }
 
     /// Tries for a moment: `run` and its like look at the lock by taking it.

@@ -11,7 +11,8 @@ package import OrchestraRecords
 ///
 /// 1. *Clear*: read the changelog. Every other silo with a claim is asked to release the partition, or, if it is gone,
 ///    *fenced* by initialising its transactional id; this also aborts what it left open (``Succession``).
-/// 2. *Join* the silo's own producer (``TransactionLane``). Its initialisation has fenced the silo's predecessor.
+/// 2. *Join* the silo's own producer (``TransactionLane``). Its initialisation has fenced every other process of its name.
+///    If the claim of one stands, wait until its lease has run out, unless it has certainly ended.
 /// 3. *Claim*: commit a record under the reserved key `\0claim/<silo>`, with the silo's transactional id.
 /// 4. *Read* the changelog to an end that is looked up after the claim. If that brings new claims of others, clear
 ///    those too, and read on to an end looked up after that; repeat.
@@ -20,7 +21,8 @@ package import OrchestraRecords
 /// A silo that gives a partition back deletes its claim after its last commit: nobody has to fence it. It says
 /// *released* only when all its commits to the partition, those of a takeover that it has given up among them, have a
 /// known outcome or it has initialised its producer since. For the claim of another process of its name it says so only
-/// after Kafka has taken a record under its own epoch: until then it may itself have been fenced by that one.
+/// after Kafka has taken a record under its own epoch: until then it may itself have been fenced by that one. It waits for
+/// that one's lease, too.
 ///
 /// Why it is safe: take two silos that claim the same partition. Their claims have an order in the changelog. The later
 /// one reads the earlier one (unless a third silo has deleted it, after clearing it), clears that silo, and only then

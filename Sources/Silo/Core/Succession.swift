@@ -11,6 +11,12 @@ package protocol Succession: Sendable {
 
     /// Whether a process of a silo is not there any more, as far as is known. Asked on the silo's executor.
     func hasEnded(_ silo: String, generation: Int64) -> Bool
+
+    /// For how long another process of this silo's own name may still answer from memory. This one has fenced it by beginning its
+    /// epoch, and that one does not know at once.
+    ///
+    /// - Parameter generation: of its claim; `nil` if that is not known.
+    func leaseLeft(ofGeneration generation: Int64?) async -> Duration
 }
 
 /// Why a rival commits nothing more.

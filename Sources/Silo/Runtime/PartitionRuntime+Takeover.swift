@@ -78,21 +78,28 @@ extension PartitionRuntime {
     }
 
     func join() async -> PartitionLifecycle.Event {
-        do throws(EventLogError) {
+        do {
             let sink = try log.makeTransactions()
             partition.endedEpoch = nil
             producer = sink
             try await sink.initialize(timeout: .seconds(10))
+            try await outlastOtherProcess()
             context.metrics.takeovers.increment()
             return .joined
         } catch {
-            if !isStopping {
-                logger.log(
-                    level: error.level(.warning), "the partition cannot be taken over yet",
-                    metadata: ["error": "\(error)"])
-            }
-            return .failed(error)
+            return failure(of: "the partition cannot be taken over yet", error)
         }
+    }
+
+    /// This silo's claim will take the place of one that another process of its name has made, and then nobody knows any more that
+    /// that one may still answer. It could claim until this epoch began, so the changelog is read once more.
+    private func outlastOtherProcess() async throws {
+        guard let changelog else { throw EventLogError.closed("the changelog is closed") }
+        try await readToEnd(changelog)
+        try checkForSuccessor()
+        guard let claim = claims.claim(of: context.origin.nodeID) else { return }
+        let pause = await context.succession.leaseLeft(ofGeneration: claim.generation)
+        if pause > .zero { try await context.clocks.sleep(pause) }
     }
 
     func writeClaim() async -> PartitionLifecycle.Event {

@@ -266,7 +266,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
             catalog.inputTopics.contains(Topics.agentTasks)
             ? nil : TaskSpread(topic: Topics.agentTasks, partitionCount: configuration.partitionCount)
         return TransactionLane(
-            logger: logger, on: executor, spread: spread,
+            logger: logger, on: executor, clocks: configuration.clocks, spread: spread,
             didCommit: { batch in groupOffsets.assumeIsolated { $0.note(batch.offsets) } },
             makeProducer: { () async throws(EventLogError) in
                 try await aside { () throws(EventLogError) in try log.makeProducer(id) }
@@ -279,7 +279,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
     ) -> SiloPartitions {
         let (configuration, logger) = (configuration, logger)
         let succession = SiloSuccession(
-            configuration, heartbeats: heartbeats, network: network, logger: logger,
+            configuration, lane: lane, heartbeats: heartbeats, network: network, logger: logger,
             standing: { [weak self] other in
                 self?.assumeIsolated { $0.partitions }?.assumeIsolated { $0.standing(of: other) } ?? .present
             },
@@ -306,7 +306,10 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
         return SiloPartitions(
             configuration, logger: logger, liveness: { heartbeats.assumeIsolated { $0.liveness } },
             canCommit: { lane.assumeIsolated { $0.isOpen } },
-            proveEpoch: { await heartbeats.confirm() }
+            hasOutlasted: { generation in
+                guard await heartbeats.confirm() else { return false }
+                return await succession.leaseLeft(ofGeneration: generation) == .zero
+            }
         ) { partition in
             PartitionRuntime(partition: partition, context: context, log: log.partition(partition, lane: lane))
         }

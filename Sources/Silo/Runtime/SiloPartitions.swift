@@ -41,7 +41,7 @@ actor SiloPartitions: SiloActor {
     private let slack: Double
     private let liveness: @Sendable () -> SiloLiveness
     private let canCommit: @Sendable () -> Bool
-    private let proveEpoch: @Sendable () async -> Bool
+    private let hasOutlasted: @Sendable (Int64?) async -> Bool
     private let make: @Sendable (Int32) -> PartitionRuntime
     private let clocks: Clocks
     private let logger: Logger
@@ -63,12 +63,12 @@ actor SiloPartitions: SiloActor {
     /// - Parameters:
     ///   - liveness: of whom Kafka has heard.
     ///   - canCommit: whether the silo's producer is initialised now.
-    ///   - proveEpoch: whether Kafka takes what this silo writes from now on: then no other process of its name can commit
-    ///     under the epoch that it had.
+    ///   - hasOutlasted: whether another process of this silo's name, by its generation, can neither commit nor answer under the
+    ///     epoch that it had: Kafka takes what this one writes from now on, and that one's lease has run out.
     ///   - make: makes the runtime of a partition.
     init(
         _ configuration: SiloConfiguration, logger: Logger, liveness: @escaping @Sendable () -> SiloLiveness,
-        canCommit: @escaping @Sendable () -> Bool, proveEpoch: @escaping @Sendable () async -> Bool,
+        canCommit: @escaping @Sendable () -> Bool, hasOutlasted: @escaping @Sendable (Int64?) async -> Bool,
         make: @escaping @Sendable (Int32) -> PartitionRuntime
     ) {
         executor = configuration.executor
@@ -80,7 +80,7 @@ actor SiloPartitions: SiloActor {
         slack = configuration.placementSlack
         self.liveness = liveness
         self.canCommit = canCommit
-        self.proveEpoch = proveEpoch
+        self.hasOutlasted = hasOutlasted
         self.make = make
         clocks = configuration.clocks
         self.logger = logger
@@ -278,7 +278,7 @@ actor SiloPartitions: SiloActor {
         guard canCommit() else { return false }
         if request.generation == generation { return true }
         // The claim is of a predecessor, or of a successor. This process may have been fenced by it without knowing.
-        return await proveEpoch()
+        return await hasOutlasted(request.generation)
     }
 
     // MARK: Calls

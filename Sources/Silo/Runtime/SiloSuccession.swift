@@ -14,6 +14,8 @@ actor SiloSuccession: Succession, SiloActor {
     let executor: any SerialExecutor
     private let silo: String
     private let generation: Int64
+    private let endedGeneration: Int64?
+    private let lane: TransactionLane
     private let heartbeats: Heartbeats
     private let network: (any SiloNetwork)?
     private let logger: Logger
@@ -39,13 +41,16 @@ actor SiloSuccession: Succession, SiloActor {
     ///   - view: the latest.
     ///   - makeProducer: makes a producer with this transactional id.
     init(
-        _ configuration: SiloConfiguration, heartbeats: Heartbeats, network: (any SiloNetwork)?, logger: Logger,
+        _ configuration: SiloConfiguration, lane: TransactionLane, heartbeats: Heartbeats, network: (any SiloNetwork)?,
+        logger: Logger,
         standing: @escaping @Sendable (String) -> Standing, view: @escaping @Sendable () -> SiloView?,
         makeProducer: @escaping @Sendable (String) throws(EventLogError) -> any TransactionSink
     ) {
         executor = configuration.executor
         silo = configuration.nodeID
         generation = configuration.generation
+        endedGeneration = configuration.endedGeneration
+        self.lane = lane
         self.heartbeats = heartbeats
         self.network = network
         self.logger = logger
@@ -58,6 +63,11 @@ actor SiloSuccession: Succession, SiloActor {
         guard let view = view() else { return false }
         guard view.silo(silo) != nil else { return true }
         return heartbeats.assumeIsolated { $0.generations[silo] }.map { $0 != generation } ?? false
+    }
+
+    func leaseLeft(ofGeneration generation: Int64?) async -> Duration {
+        if let generation, generation == self.generation || generation == endedGeneration { return .zero }
+        return max(ServingLease.duration + ServingLease.margin - (await lane.epochAge), .zero)
     }
 
     func clear(_ rival: PartitionClaim, of partition: Int32) async throws(EventLogError) -> Clearance? {

@@ -25,13 +25,14 @@ package actor TransactionLane: SiloActor {
         /// One caller is initialising a producer; the others wait. → open, closed, ended
         case opening([OneShot<Result<Int, EventLogError>>])
         /// → closed, ended
-        case open(any TransactionSink)
+        case open(any TransactionSink, since: ContinuousClock.Instant)
         /// Final.
         case ended
     }
 
     package let executor: any SerialExecutor
     private let makeProducer: @Sendable () async throws(EventLogError) -> any TransactionSink
+    private let clocks: Clocks
     private let logger: Logger
     private let didCommit: @Sendable (TransactionBatch) -> Void
     private let work = Bell()
@@ -51,11 +52,12 @@ package actor TransactionLane: SiloActor {
     ///   - didCommit: is told of each transaction that has committed.
     ///   - makeProducer: makes a producer with the silo's transactional id.
     package init(
-        logger: Logger, on executor: any SerialExecutor, spread: TaskSpread? = nil,
+        logger: Logger, on executor: any SerialExecutor, clocks: Clocks = .system, spread: TaskSpread? = nil,
         didCommit: @escaping @Sendable (TransactionBatch) -> Void = { _ in },
         makeProducer: @escaping @Sendable () async throws(EventLogError) -> any TransactionSink
     ) {
         self.executor = executor
+        self.clocks = clocks
         self.spread = spread
         self.logger = logger
         self.didCommit = didCommit
@@ -70,6 +72,9 @@ package actor TransactionLane: SiloActor {
 
     /// Whether the silo can commit now. Then its predecessors, and its own earlier epochs, cannot any more.
     package var isOpen: Bool { if case .open = phase { true } else { false } }
+
+    /// How long the present epoch has lasted; zero without one.
+    var epochAge: Duration { if case .open(_, let start) = phase { clocks.monotonic() - start } else { .zero } }
 
     /// Sets what is told when an epoch ends early: its partitions are not owned any more.
     package func onEndOfEpoch(_ body: @escaping @Sendable (EventLogError) -> Void) {
@@ -87,7 +92,7 @@ package actor TransactionLane: SiloActor {
         while true {
             switch phase {
             case .ended: return
-            case .open(let producer) where !queue.isEmpty: await commit(queue.takeNext(), producer)
+            case .open(let producer, _) where !queue.isEmpty: await commit(queue.takeNext(), producer)
             case .open, .closed, .opening: await work.waitThroughCancellation()
             }
         }
@@ -102,7 +107,7 @@ package actor TransactionLane: SiloActor {
         onRefusal = { _ in }
         for commit in queue.takeAll() { commit.outcome.resolve(.failure(.closed("the silo ends"))) }
         work.notify()
-        if case .open(let producer) = last { await producer.close() }
+        if case .open(let producer, _) = last { await producer.close() }
     }
 
     // MARK: Epochs
@@ -157,7 +162,7 @@ package actor TransactionLane: SiloActor {
         }
         if case .success(let producer) = outcome {
             epoch += 1
-            phase = .open(producer)
+            phase = .open(producer, since: clocks.monotonic())
         } else {
             phase = .closed
             await made?.close()
