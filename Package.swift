@@ -86,7 +86,8 @@ let package = Package(
         library("OrchestraCore", []),
         module("SeededRandom", []),
         .target(
-            name: "OrchestraMembership", dependencies: ["OrchestraSeededRandom"], path: "Sources/Membership/Protocol",
+            name: "OrchestraMembership", dependencies: ["OrchestraCore", "OrchestraSeededRandom"],
+            path: "Sources/Membership/Protocol",
             swiftSettings: settings),
         module("Placement", ["OrchestraCore", "OrchestraSeededRandom"]),
         module("Simulation", ["OrchestraMembership", "OrchestraSeededRandom"]),

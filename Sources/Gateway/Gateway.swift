@@ -68,9 +68,9 @@ package final class Gateway: Service {
         let functions = WorkflowFunction.latest(of: workflows)
         let pools = Dictionary(configuration.agents.map { ($0.name, $0.pool) }) { first, _ in first }
         let talkers = configuration.agents.filter(\.holdsConversations)
-        let streams = FairShare(total: limits.maximumStreams)
+        let streams = WorkGauge(maximumCount: limits.maximumStreams)
         let bodies = RequestBodies(
-            maximumSize: limits.maximumBodySize, room: FairShare(total: limits.maximumBodyBytes))
+            maximumSize: limits.maximumBodySize, room: WorkGauge(maximumCount: limits.maximumBodyBytes))
         let reports = ClusterEndpoint(
             members: members.map { SharedAnswer($0) }, placement: placement.map { SharedAnswer($0) },
             agents: kafka.map { kafka in
@@ -83,11 +83,11 @@ package final class Gateway: Service {
                 nodeID: configuration.nodeID, limits: limits, workflows: functions, sink: sink,
                 calls: workflowCalls, ids: WorkflowIDSource(partitionCount: configuration.partitionCount),
                 accepted: accepted, traces: TraceSource(configuration.spans),
-                bodies: bodies, places: FairShare(total: limits.maximumTriggers),
+                bodies: bodies, places: WorkGauge(maximumCount: limits.maximumTriggers),
                 now: { Timestamp.now }),
             status: StatusEndpoint(
                 limits: limits, calls: workflowCalls, accepted: accepted,
-                waits: WorkGauge(maximumCount: limits.maximumWaits, maximumBytes: 0)),
+                waits: WorkGauge(maximumCount: limits.maximumWaits)),
             actions: ActionEndpoint(limits: limits, calls: workflowCalls, bodies: bodies),
             lists: ListEndpoint(cluster: cluster, limits: limits),
             grains: GrainEndpoint(

@@ -6,6 +6,7 @@ package final class WorkGauge: Sendable {
     private struct State {
         var count = 0
         var bytes = 0
+        var shares: [String: Int] = [:]
         var waiters: [OneShot<Bool>] = []
     }
 
@@ -13,28 +14,35 @@ package final class WorkGauge: Sendable {
     private let maximumBytes: Int
     private let state = Mutex(State())
 
-    package init(maximumCount: Int, maximumBytes: Int) {
+    package init(maximumCount: Int, maximumBytes: Int = .max) {
         self.maximumCount = maximumCount
         self.maximumBytes = maximumBytes
     }
 
     package var count: Int { state.withLock { $0.count } }
 
-    /// - Returns: whether one more piece of work of this size fits; if so it counts until ``release(_:bytes:)``.
-    ///   The first piece always fits the byte bound, however large.
-    package func acquire(bytes: Int) -> Bool {
+    /// - Parameter name: whose work it is. Nobody gets more than three quarters of the count: probes would starve otherwise.
+    /// - Returns: whether so much more work fits; if so it counts until ``release(_:bytes:for:)``. The first piece always fits the
+    ///   byte bound, however large.
+    package func acquire(_ count: Int = 1, bytes: Int = 0, for name: String? = nil) -> Bool {
         state.withLock { state in
-            guard state.count < maximumCount, state.count == 0 || state.bytes + bytes <= maximumBytes else {
+            guard state.count + count <= maximumCount, state.count == 0 || state.bytes + bytes <= maximumBytes else {
                 return false
             }
-            state.count += 1
+            if let name {
+                let share = state.shares[name, default: 0] + count
+                guard share <= max(1, maximumCount * 3 / 4) else { return false }
+                state.shares[name] = share
+            }
+            state.count += count
             state.bytes += bytes
             return true
         }
     }
 
-    package func release(_ count: Int = 1, bytes: Int) {
+    package func release(_ count: Int = 1, bytes: Int = 0, for name: String? = nil) {
         let waiters: [OneShot<Bool>] = state.withLock { state in
+            if let name, let share = state.shares[name] { state.shares[name] = share > count ? share - count : nil }
             state.count -= count
             state.bytes -= bytes
             precondition(state.count >= 0 && state.bytes >= 0, "released more than acquired: \(state)")

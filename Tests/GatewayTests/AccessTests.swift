@@ -4,6 +4,7 @@ import OrchestraCore
 import OrchestraDigest
 import OrchestraRecords
 import OrchestraTLS
+import OrchestraTransport
 import Synchronization
 import Testing
 
@@ -194,12 +195,12 @@ import Testing
     }
 
     @Test func oneAddressLeavesPlacesForOthers() {
-        let places = FairShare(total: 8)
-        let taken = (0..<10).filter { _ in places.acquire("10.0.0.1") }.count
+        let places = WorkGauge(maximumCount: 8)
+        let taken = (0..<10).filter { _ in places.acquire(for: "10.0.0.1") }.count
         #expect(taken == 6)
-        #expect(places.acquire("10.0.0.2") && places.acquire("10.0.0.3") && !places.acquire("10.0.0.4"))
-        places.release("10.0.0.1")
-        #expect(places.acquire("10.0.0.4"))
+        #expect(places.acquire(for: "10.0.0.2") && places.acquire(for: "10.0.0.3") && !places.acquire(for: "10.0.0.4"))
+        places.release(for: "10.0.0.1")
+        #expect(places.acquire(for: "10.0.0.4"))
     }
 
     /// Runs a gateway for HTTPS.

@@ -44,4 +44,15 @@ import Testing
         try live.remove(id(1))
         #expect(live.bytes <= 10_000)
     }
+
+    @Test func aTurnThatChangesNothingIsAUse() async throws {
+        try await PartitionBench().serve { bench in
+            try await bench.idle()
+            _ = try await bench.grain("a").send(Add(amount: 1))
+            for _ in 0..<3 {
+                #expect(bench.runtime.withPartition { $0.state.dropIdle() } == 0)
+                _ = try await bench.grain("a").send(Add(amount: 0))
+            }
+        }
+    }
 }

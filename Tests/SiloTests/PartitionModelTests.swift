@@ -26,7 +26,6 @@ import Testing
         let codec = MemoryCodec()
         let catalog: GrainCatalog
         let origin: BatchOrigin
-        let preparation: RecordPreparation
         var state: PartitionState
         var model: [String: Expected] = [:]
         var replies: [String: (total: Int, at: Timestamp)] = [:]
@@ -46,7 +45,6 @@ import Testing
             let partitioner = try Partitioner(partitionCount: 1)
             origin = BatchOrigin(
                 partition: 0, partitioner: partitioner, nodeID: "n", limits: limits, codec: codec)
-            preparation = RecordPreparation(catalog: catalog, partitioner: partitioner, partition: 0, codec: codec)
             state = PartitionState(knownTypes: [Counter.type], limits: limits)
         }
 
@@ -118,19 +116,17 @@ import Testing
                     grain: group.grain, kind: catalog.kinds[group.grain.type]!, committed: state.grains[group.grain],
                     live: state.liveGrain(group.grain), inputs: group.inputs,
                     memory: state.memory(of: group.inputs, of: group.grain, at: now, open: &pages), now: now,
-                    sequence: sequence,
-                    retries: TurnRetries())
+                    sequence: sequence)
                 try requireEqual(job.runImmediately(), true, "the counter's handlers do not suspend")
                 finished.append(job)
             }
-            return try BatchOutput(
-                jobs: finished, prepared: prepared, consumed: batch.recordCount,
-                place: BatchPlace(
-                    progress: PartitionProgress(
-                        sequence: sequence, nextOffsets: batch.positions(from: state.progress?.nextOffsets ?? [:]),
-                        lastTime: now, forgottenCallsEnd: state.forgottenCallsEnd),
-                    replies: state.replies.nextKey),
-                origin: origin)
+            var output = BatchOutput(
+                progress: PartitionProgress(
+                    sequence: sequence, nextOffsets: batch.positions(from: state.progress?.nextOffsets ?? [:]),
+                    lastTime: now, forgottenCallsEnd: state.forgottenCallsEnd),
+                replies: state.replies.nextKey)
+            try output.take(finished, prepared, consumed: batch.recordCount, origin: origin)
+            return output
         }
 
         private mutating func event(
@@ -163,7 +159,7 @@ import Testing
                 key: Bytes(key.utf8), value: try codec.encode(order(text, key: key)))
             offset += 1
             batch.events.append(.record(record))
-            guard case .turns(let inputs) = preparation.prepare(record), let input = inputs.first else {
+            guard case .turns(let inputs) = catalog.knownFate(of: record, at: origin), let input = inputs.first else {
                 throw TimedOut(description: "an order became no turn")
             }
             return input
@@ -280,7 +276,7 @@ import Testing
         state.finishRestore()
         let known = TimerEntry(dueAt: due, subject: .timer(try GrainID(type: "counter", key: "a"), name: "x"))
         #expect(state.takeDueTimers(at: due, limit: 10) == [known])
-        #expect(state.timers.nextDue == nil)
+        #expect(state.nextDue == nil)
         #expect(state.grains.count == 2)
     }
 

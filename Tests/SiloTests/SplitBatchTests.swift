@@ -17,7 +17,7 @@ import Testing
         partition.inFlight = calls
         var rest = Batch()
         rest.calls = [calls[1]]
-        partition.pending.append(PendingBatch(batch: rest))
+        partition.pending.append(rest)
         _ = partition.publishPositions(of: Batch(), at: .now)
         partition.endService().give()
         #expect(!calls[0].isAnswered && calls[1].isAnswered)
@@ -35,20 +35,20 @@ import Testing
                         topicPartition: place, offset: offset, timestamp: Timestamp(millisecondsSinceEpoch: 0),
                         key: [], value: []))
             ]
-            partition.pending.append(PendingBatch(batch: part))
+            partition.pending.append(part)
         }
         let start = ContinuousClock.now
-        func next(after seconds: Int) -> PendingBatch? {
-            let now = Moment(instant: start + .seconds(seconds), wall: Timestamp(millisecondsSinceEpoch: 0))
+        func next(after seconds: Int) -> Batch? {
+            let now = Now(instant: start + .seconds(seconds), wall: Timestamp(millisecondsSinceEpoch: 0))
             guard case .run(let part) = partition.next(at: now) else { return nil }
             return part
         }
-        var first = next(after: 0) ?? PendingBatch(batch: Batch())
-        #expect(first.batch.positions(from: [:]) == ["orders": 1])
+        var first = next(after: 0) ?? Batch()
+        #expect(first.positions(from: [:]) == ["orders": 1])
         partition.giveBack(&first, from: 0, at: start)
-        #expect(first.batch.events.isEmpty)
+        #expect(first.events.isEmpty)
         #expect(next(after: 0) == nil, "the registry is given time")
-        #expect(next(after: 2)?.batch.positions(from: [:]) == ["orders": 1])
-        #expect(next(after: 2)?.batch.positions(from: [:]) == ["orders": 2])
+        #expect(next(after: 2)?.positions(from: [:]) == ["orders": 1])
+        #expect(next(after: 2)?.positions(from: [:]) == ["orders": 2])
     }
 }

@@ -50,8 +50,8 @@ import Testing
 
     private let wall = Timestamp(millisecondsSinceEpoch: 1_000_000)
 
-    private func moment(_ seconds: Int) -> Moment {
-        Moment(instant: at(seconds * 1_000), wall: wall + .seconds(seconds))
+    private func moment(_ seconds: Int) -> Now {
+        Now(instant: at(seconds * 1_000), wall: wall + .seconds(seconds))
     }
 
     /// A partition that was written to by a silo whose clock was ahead.

@@ -14,8 +14,8 @@ import Testing
 
     private func at(_ seconds: Int) -> ContinuousClock.Instant { TombstoneTests.start + .seconds(seconds) }
 
-    private func makeWindow() -> TombstoneWindow {
-        TombstoneWindow(retention: TombstoneTests.retention, start: TombstoneTests.start)
+    private func makeWindow() -> ChangelogReading {
+        ChangelogReading(tombstoneRetention: TombstoneTests.retention, start: TombstoneTests.start)
     }
 
     // MARK: The value
@@ -28,13 +28,13 @@ import Testing
 
     @Test func theMomentCountsAtWhichTheEndWasAskedFor() {
         var window = makeWindow()
-        window.read(to: 50, at: at(100))
+        window.take(ChangelogPage(next: 50), at: at(100))
         // The answer was on its way for 100 s, and it took 200 s more to read to it.
         window.answered(60, askedAt: at(200), at: at(300))
         #expect(window.isOver(at: at(900)), "it has not been reached")
-        window.read(to: 59, at: at(400))
+        window.take(ChangelogPage(next: 59), at: at(400))
         #expect(window.isOver(at: at(900)))
-        window.read(to: 60, at: at(500))
+        window.take(ChangelogPage(next: 60), at: at(500))
         #expect(!window.isOver(at: at(1_099)))
         #expect(window.isOver(at: at(1_100)))
     }
@@ -42,7 +42,7 @@ import Testing
     @Test func whatWasReadTooLateStaysWorthless() {
         var window = makeWindow()
         window.answered(60, askedAt: at(800), at: at(800))
-        window.read(to: 60, at: at(900))
+        window.take(ChangelogPage(next: 60), at: at(900))
         #expect(window.isOver(at: at(900)))
         window.answered(60, askedAt: at(901), at: at(901))
         #expect(window.isOver(at: at(901)))
@@ -53,7 +53,7 @@ import Testing
         // Asks each 200 s for the end, and has read to it 300 s later.
         for step in 1...20 {
             window.answered(Int64(10 * step), askedAt: at(200 * step), at: at(200 * step))
-            window.read(to: Int64(10 * step - 15), at: at(200 * step))
+            window.take(ChangelogPage(next: Int64(10 * step - 15)), at: at(200 * step))
             #expect(!window.isOver(at: at(200 * step + 199)))
         }
     }

@@ -359,7 +359,7 @@ import Testing
     /// Records are handled before it, so its owners have not ended for nothing.
     @Test func aTimerThatEndsItsOwnersIsRunAlone() throws {
         var partition = try inherited(timers: ["ring"])
-        let moment = Moment(instant: .now, wall: Self.now + .seconds(5))
+        let moment = Now(instant: .now, wall: Self.now + .seconds(5))
         guard case .wait = partition.next(at: moment) else {
             Issue.record("the timer does not wait for the record before it")
             return
@@ -376,13 +376,13 @@ import Testing
                 Issue.record("\(event) is not taken in")
                 continue
             }
-            #expect(first.batch.timers.isEmpty)
-            _ = partition.publishPositions(of: first.batch, at: moment.instant)
+            #expect(first.timers.isEmpty)
+            _ = partition.publishPositions(of: first, at: moment.instant)
             guard case .run(let second) = partition.next(at: moment) else {
                 Issue.record("the timer does not ring after \(event)")
                 continue
             }
-            #expect(second.isSuspect && second.batch.timers.count == 1)
+            #expect(second.isSuspect && second.timers.count == 1)
         }
     }
 
@@ -393,26 +393,24 @@ import Testing
         let moved = TimerEntry(
             dueAt: Self.now - .seconds(1), subject: .timer(try GrainID(type: "counter", key: "a"), name: "d"))
         var partition = try inherited(timers: ["a", "b", "c"], suspects: hasSuspect ? [moved] : [])
-        let moment = Moment(instant: .now, wall: Self.now + .seconds(5))
+        let moment = Now(instant: .now, wall: Self.now + .seconds(5))
         let origin = BatchOrigin(
             partition: 0, partitioner: try Partitioner(partitionCount: 1), nodeID: "silo-2", limits: GrainLimits(),
             codec: MemoryCodec())
         var timers: [Int] = []
         for offset: Int64 in 7..<227 {
             partition.take([Self.order(offset)])
-            guard case .run(let pending) = partition.next(at: moment) else {
+            guard case .run(let batch) = partition.next(at: moment) else {
                 Issue.record("nothing is run after \(timers)")
                 return
             }
-            let batch = pending.batch
             timers.append(batch.timers.count)
-            #expect(batch.recordCount > 0 || batch.timers.count == 1 && pending.isSuspect)
+            #expect(batch.recordCount > 0 || batch.timers.count == 1 && batch.isSuspect)
             let progress = PartitionProgress(
                 sequence: offset, nextOffsets: batch.positions(from: partition.takenIn), lastTime: moment.wall,
                 suspects: partition.state.progress?.suspects ?? [])
-            let output = try BatchOutput(
-                jobs: [], prepared: PreparedBatch(), consumed: 1,
-                place: BatchPlace(progress: progress, replies: partition.state.replies.nextKey), origin: origin)
+            var output = BatchOutput(progress: progress, replies: partition.state.replies.nextKey)
+            try output.take([], PreparedBatch(), consumed: 1, origin: origin)
             _ = partition.publish(output, of: batch)
         }
         #expect(timers == (0..<200).map { $0 % 2 } + Array(repeating: 3, count: 20))

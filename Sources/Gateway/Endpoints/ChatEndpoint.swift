@@ -5,6 +5,7 @@ import NIOCore
 import OrchestraAgents
 import OrchestraCore
 import OrchestraSilo
+import OrchestraTransport
 import ServiceLifecycle
 import Synchronization
 
@@ -16,7 +17,7 @@ struct ChatEndpoint: Sendable {
     let agents: [Agent]
     let cluster: OrchestraClient
     /// Answers under way.
-    let streams: FairShare
+    let streams: WorkGauge
     let bodies: RequestBodies
 
     /// The names of those whose errors OpenAI's clients read.
@@ -59,12 +60,12 @@ struct ChatEndpoint: Sendable {
         _ context: Routes.Context
     ) async throws -> Response {
         let name = context.principal
-        guard streams.acquire(name) else {
+        guard streams.acquire(for: name) else {
             throw Problem(
                 .serviceUnavailable, "overloaded", "\(streams.count) answers and streams are under way",
                 nextStep: "try again after a moment", retryAfter: 5)
         }
-        defer { streams.release(name) }
+        defer { streams.release(for: name) }
         let (events, continuation) = AsyncStream.makeStream(of: ConversationEvent.self)
         let usage: TokenUsage
         var request = request

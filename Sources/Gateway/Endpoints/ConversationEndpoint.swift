@@ -3,6 +3,7 @@ import Hummingbird
 import OrchestraAgents
 import OrchestraCore
 import OrchestraSilo
+import OrchestraTransport
 import ServiceLifecycle
 
 /// Conversations that go on, for people: the page and `chat` show what an agent says, does and asks while it answers.
@@ -10,7 +11,7 @@ struct ConversationEndpoint: Sendable {
     /// Those that hold conversations.
     let agents: [Agent]
     let calls: WorkflowCalls
-    let streams: FairShare
+    let streams: WorkGauge
     let bodies: RequestBodies
 
     /// How long an answer may take; people may be asked meanwhile.

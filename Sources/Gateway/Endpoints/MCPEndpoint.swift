@@ -5,6 +5,7 @@ import NIOCore
 import OrchestraAgents
 import OrchestraCore
 import OrchestraSilo
+import OrchestraTransport
 import ServiceLifecycle
 
 /// A server of the Model Context Protocol at `/mcp`: agents, their public tools and workflows are tools there.
@@ -24,13 +25,13 @@ struct MCPEndpoint: Sendable {
     private let tools: [MCPTool]
     private let calls: WorkflowCalls
     /// Calls under way.
-    private let streams: FairShare
+    private let streams: WorkGauge
     private let limits: GatewayLimits
     private let bodies: RequestBodies
     private let version: String
 
     init(
-        agents: [Agent], workflows: [WorkflowFunction], calls: WorkflowCalls, streams: FairShare, limits: GatewayLimits,
+        agents: [Agent], workflows: [WorkflowFunction], calls: WorkflowCalls, streams: WorkGauge, limits: GatewayLimits,
         bodies: RequestBodies, version: String
     ) {
         tools = MCPTool.all(agents, workflows)

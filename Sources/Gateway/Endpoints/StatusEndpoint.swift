@@ -25,8 +25,8 @@ struct StatusEndpoint: Sendable {
     /// Answers where the workflow stands; with `wait`, once it has ended or the time has passed.
     private func status(of workflowID: String, wait: Duration?) async throws -> Response {
         let position = accepted.position(of: workflowID)
-        if let wait, wait > .zero, waits.acquire(bytes: 0) {
-            defer { waits.release(bytes: 0) }
+        if let wait, wait > .zero, waits.acquire() {
+            defer { waits.release() }
             do throws(OrchestraError) {
                 return try await show(workflowID, position, within: wait, untilFinished: true)
             } catch {

@@ -5,6 +5,7 @@ import NIOCore
 import OrchestraCore
 import OrchestraRecords
 import OrchestraSilo
+import OrchestraTransport
 
 /// `POST /v1/workflows`: checks the request, writes a start event, and answers 202 once the broker has it.
 ///
@@ -23,7 +24,7 @@ struct TriggerEndpoint: Sendable {
     let traces: TraceSource
     let bodies: RequestBodies
     /// For triggers in progress.
-    let places: FairShare
+    let places: WorkGauge
     let now: @Sendable () -> Timestamp
 
     /// Of a workflow. One that it starts, as a schedule does, has the same id with a number behind it.
@@ -35,12 +36,12 @@ struct TriggerEndpoint: Sendable {
         let name = context.principal
         return try await bodies.read(request, for: name) { body in
             // Not before: who sends slowly keeps nobody out.
-            guard places.acquire(name) else {
+            guard places.acquire(for: name) else {
                 throw Problem(
                     .serviceUnavailable, "overloaded", "\(places.count) triggers are in progress",
                     nextStep: "try again after a second", retryAfter: 1)
             }
-            defer { places.release(name) }
+            defer { places.release(for: name) }
             return try await start(read(body), key: key, request, context)
         }
     }

@@ -2,6 +2,7 @@ import HTTPTypes
 import Hummingbird
 import NIOCore
 import OrchestraCore
+import OrchestraTransport
 
 /// Takes in the bodies of requests. What is here of all of them is bounded, and one caller leaves room for others.
 ///
@@ -11,7 +12,7 @@ struct RequestBodies: Sendable {
     /// Of one body, in bytes.
     let maximumSize: Int
     /// The bytes of all.
-    let room: FairShare
+    let room: WorkGauge
 
     /// - Parameters:
     ///   - name: whose request it is.
@@ -23,11 +24,11 @@ struct RequestBodies: Sendable {
         let announced = request.headers[.contentLength].flatMap { Int($0) } ?? 0
         guard announced <= maximumSize else { throw tooLarge(announced) }
         var body = ByteBuffer()
-        defer { room.release(name, body.readableBytes) }
+        defer { room.release(body.readableBytes, for: name) }
         for try await var chunk in request.body {
             let size = body.readableBytes + chunk.readableBytes
             guard size <= maximumSize else { throw tooLarge(size) }
-            guard room.acquire(name, chunk.readableBytes) else {
+            guard room.acquire(chunk.readableBytes, for: name) else {
                 throw Problem(
                     .serviceUnavailable, "overloaded", "the requests in progress take \(room.count) bytes",
                     nextStep: "try again after a second", retryAfter: 1)

@@ -3,6 +3,7 @@ import Hummingbird
 import NIOCore
 import NIOHTTPTypes
 import OrchestraCore
+import OrchestraTransport
 
 /// What Hummingbird leaves to its users on one HTTP/1.1 connection:
 ///
@@ -29,7 +30,7 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
 
     private let maximumBodySize: Int
     private let bodyTimeout: Duration
-    private let addresses: FairShare
+    private let addresses: WorkGauge
     /// Where the peer is, while its connection counts.
     private var address: String?
     private var closesAfterResponse = false
@@ -45,13 +46,13 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     /// What is to be closed when there are none.
     private var closesWhenSent: CloseMode?
 
-    init(maximumBodySize: Int, bodyTimeout: Duration, addresses: FairShare) {
+    init(maximumBodySize: Int, bodyTimeout: Duration, addresses: WorkGauge) {
         (self.maximumBodySize, self.bodyTimeout, self.addresses) = (maximumBodySize, bodyTimeout, addresses)
     }
 
     func channelActive(context: ChannelHandlerContext) {
         let address = context.remoteAddress?.ipAddress ?? ""
-        guard addresses.acquire(address) else { return context.close(promise: nil) }
+        guard addresses.acquire(for: address) else { return context.close(promise: nil) }
         self.address = address
         context.fireChannelActive()
     }
@@ -170,7 +171,7 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     func channelInactive(context: ChannelHandlerContext) {
         lastLook?.cancel()
         hasReceived()
-        if let address { addresses.release(address) }
+        if let address { addresses.release(for: address) }
         address = nil
         context.fireChannelInactive()
     }

@@ -40,7 +40,7 @@ struct WorkStream<Update: Sendable>: Sendable {
     /// The client has hung up before the end, or its key was revoked.
     let isAbandoned: @Sendable () async -> Void
 
-    func response(_ streams: FairShare, _ context: Routes.Context) throws(Problem) -> Response {
+    func response(_ streams: WorkGauge, _ context: Routes.Context) throws(Problem) -> Response {
         try .events(streams, for: context.principal) { writer in
             let (updates, continuation) = AsyncStream.makeStream(of: Update?.self)
             async let _ = run(continuation)
@@ -106,10 +106,10 @@ extension Response {
     ///   - write: returns at the stream's end. A `CancellationError` is one, too: the gateway is shutting down, and the client goes on
     ///     at another one.
     static func events(
-        _ streams: FairShare, for name: String,
+        _ streams: WorkGauge, for name: String,
         _ write: @escaping @Sendable @concurrent (inout EventWriter) async throws -> Void
     ) throws(Problem) -> Response {
-        guard streams.acquire(name) else {
+        guard streams.acquire(for: name) else {
             throw Problem(
                 .serviceUnavailable, "overloaded", "this gateway has \(streams.count) event streams",
                 nextStep: "close some, or ask another gateway", retryAfter: 5)
@@ -137,10 +137,10 @@ extension Response {
 
 /// Gives back one of the streams that a port may have when nobody holds it: a response may be dropped before its body is written.
 private final class StreamPlace: Sendable {
-    private let streams: FairShare
+    private let streams: WorkGauge
     private let name: String
 
-    init(_ streams: FairShare, _ name: String) { (self.streams, self.name) = (streams, name) }
+    init(_ streams: WorkGauge, _ name: String) { (self.streams, self.name) = (streams, name) }
 
-    deinit { streams.release(name) }
+    deinit { streams.release(for: name) }
 }

@@ -1,3 +1,4 @@
+import OrchestraCore
 import OrchestraSeededRandom
 
 // Coming, coming back, changing and leaving.
@@ -40,9 +41,10 @@ extension Membership {
         if joiner.attempts >= 3, joiner.dialling.isEmpty, seeds.contains(description.address) {
             return becomeMember()
         }
-        let pause = settings.joinRetry.scaled(by: Double(1 << min(joiner.attempts, 6)))
+        var backoff = Backoff(
+            minimum: settings.joinRetry, maximum: settings.joinRetryMaximum, failures: joiner.attempts)
         joiner.attempts += 1
-        joiner.nextAt = now + random.jittered(min(pause, settings.joinRetryMaximum), by: 0.5)
+        joiner.nextAt = now + random.jittered(backoff.next(), by: 0.5)
         var contacts = joiner.contacts.filter { !joiner.dialling.contains($0) }
         random.shuffle(&contacts)
         for contact in contacts.prefix(3) {
@@ -123,8 +125,8 @@ extension Membership {
         joiner = Joiner()
         joiner.contacts = contacts
         guard evictions.count > 2 else { return join(through: contacts) }
-        let wait = settings.rejoinBackoff.scaled(by: Double(1 << min(evictions.count - 3, 5)))
-        phase = .outcast(until: now + min(wait, .seconds(120)))
+        var backoff = Backoff(minimum: settings.rejoinBackoff, maximum: .seconds(120), failures: evictions.count - 3)
+        phase = .outcast(until: now + backoff.next())
     }
 
     /// Addresses of members that lived when last heard of, some of the neighbours first.

@@ -1,3 +1,4 @@
+import OrchestraAvro
 package import OrchestraCore
 
 /// Whom a partition has to tell what.
@@ -40,5 +41,22 @@ extension OrchestraError {
 
     package static func late(_ request: GrainCallRequest) -> OrchestraError {
         OrchestraError(.deadlineExceeded, "\(request.method) of \(request.grain) was not answered in time")
+    }
+
+    /// What a handler threw, as callers and dead letters show it.
+    static func ofHandler(_ error: any Error, grain: GrainID) -> OrchestraError {
+        if let error = error as? OrchestraError { return error }
+        if let error = error as? AvroError { return error.orchestraError }
+        return OrchestraError(.handlerFailed, "\(grain): \(error)", cause: error)
+    }
+
+    /// - Parameters:
+    ///   - kind: "command" or "query".
+    ///   - grain: names the grain's type.
+    ///   - known: the names of what it has instead.
+    static func noHandler(_ kind: String, _ method: String, of grain: String, has known: [String]) -> OrchestraError {
+        OrchestraError(
+            .unimplemented, "\(grain) has no \(kind) \"\(method)\"",
+            nextStep: "it has: \(known.joined(separator: ", "))")
     }
 }

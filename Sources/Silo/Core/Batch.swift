@@ -1,6 +1,6 @@
 package import OrchestraCore
 package import OrchestraEventLog
-package import OrchestraRecords
+import OrchestraRecords
 
 /// What one transaction consumes. It is kept until the transaction has committed, so that it can be run again.
 package struct Batch: Sendable {
@@ -12,6 +12,10 @@ package struct Batch: Sendable {
     package var condemned: OrchestraError?
     /// Whether the batch is committed for its positions alone.
     package var commitsPositions = false
+    /// How often its transaction was aborted for what it contains.
+    package var contentAborts = 0
+    /// Whether to write down that its only input is run alone: it may end this process.
+    package var isSuspect = false
 
     package init() {}
 
@@ -40,15 +44,33 @@ package struct Batch: Sendable {
         return result
     }
 
-    /// What names the only input of this batch in all lives of its partition; `nil` for a call, which ends with its caller.
+    /// What names the only input of this batch for all owners of its partition; `nil` for a call, which ends with its caller.
     package var inputName: String? {
         for case .record(let record) in events { return "\(record.topicPartition)@\(record.offset)" }
         return timers.first.map { "\($0.subject) at \($0.dueAt.millisecondsSinceEpoch)" }
     }
 
-    /// Splits off the first input: a batch of its own, to find the one that makes a transaction fail.
-    package mutating func takeFirstInput() -> Batch {
+    /// Gives its only input up if that has ended too many silos.
+    mutating func condemn(after deaths: Int32) {
+        guard deaths >= Partition.maximumDeaths, condemned == nil else { return }
+        // Two more have ended, which have not run the function of a workflow: see ``PreparedBatch``. One may have had another reason.
+        let code = deaths > Partition.maximumDeaths + 1 ? OrchestraError.Code.internalError : .handlerFailed
+        condemned = OrchestraError(
+            code, "every silo that has handled it has ended, the last ones while they tried it alone",
+            nextStep: "see what they have said last, mend the handler, and replay it")
+    }
+
+    /// Each input as a batch of its own, to find the one that makes a transaction fail.
+    var singles: [Batch] {
+        var (rest, singles) = (self, [Batch]())
+        (rest.contentAborts, rest.isSuspect) = (0, false)
+        while !rest.isWithoutInput { singles.append(rest.takeFirstInput()) }
+        return rest.events.isEmpty ? singles : singles + [rest]
+    }
+
+    private mutating func takeFirstInput() -> Batch {
         var single = Batch()
+        single.contentAborts = 1
         while !events.isEmpty {
             let event = events.removeFirst()
             single.events.append(event)
@@ -68,46 +90,5 @@ extension SuspectInput {
     func mayCome(after timer: TimerEntry) -> Bool {
         guard let dueAt = input.split(separator: " ").last.flatMap({ Int64($0) }) else { return false }
         return dueAt >= timer.dueAt.millisecondsSinceEpoch
-    }
-}
-
-/// A record's fate that needs no turn.
-package struct DirectOutcome: Sendable {
-    package enum Kind: Sendable {
-        case deadLetter(code: String, reason: String)
-        /// The teller hears that the command failed.
-        case failure(GrainCommandRecord)
-        /// The record belongs to another partition of its topic and goes there in the same transaction.
-        case republish(partition: Int32)
-    }
-
-    package var record: ConsumedRecord
-    package var kind: Kind
-}
-
-/// A batch, ready to run: turns grouped by grain, and what needs none.
-package struct PreparedBatch: Sendable {
-    package var inputs: [TurnInput] = []
-    package var direct: [DirectOutcome] = []
-    /// The records of the changelog that are deleted besides those of grains.
-    package var deleted: [ChangelogKey] = []
-
-    package init() {}
-
-    /// Groups the inputs by grain. Each grain's are in the order of their arrival; grains are in the order of their
-    /// first input.
-    package func grouped() -> [(grain: GrainID, inputs: [TurnInput])] {
-        var places: [GrainID: Int] = [:]
-        places.reserveCapacity(inputs.count)
-        var groups: [(grain: GrainID, inputs: [TurnInput])] = []
-        for input in inputs {
-            if let place = places[input.grain] {
-                groups[place].inputs.append(input)
-            } else {
-                places[input.grain] = groups.count
-                groups.append((input.grain, [input]))
-            }
-        }
-        return groups
     }
 }

@@ -22,20 +22,6 @@ package struct BatchOrigin: Sendable {
     }
 }
 
-/// Where a batch stands in its partition's changelog.
-package struct BatchPlace: Sendable {
-    /// Of the partition, after the batch.
-    package var progress: PartitionProgress
-    /// Where its replies to chosen and to generated request ids are written.
-    package var chosen: ChangelogKey
-    package var generated: ChangelogKey
-
-    package init(progress: PartitionProgress, replies key: (ChangelogKey.RequestIDs) -> ChangelogKey) {
-        self.progress = progress
-        (chosen, generated) = (key(.chosen), key(.generated))
-    }
-}
-
 /// What comes out of a batch's turns: the transaction, and what to do once it has committed.
 package struct BatchOutput: Sendable {
     /// `nil` when there is nothing to commit: no record was consumed and no grain changed.
@@ -43,6 +29,8 @@ package struct BatchOutput: Sendable {
     package var commits: [GrainCommit] = []
     /// Their grains.
     package var changed: Set<GrainID> = []
+    /// The other grains that had turns.
+    package var unchanged: [GrainID] = []
     /// The replies to remember.
     package var pages: [ReplyPage] = []
     /// The records that are deleted besides those of grains.
@@ -56,16 +44,23 @@ package struct BatchOutput: Sendable {
     /// Told commands that failed, of which their tellers hear.
     package var toldFailures = 0
     package var turnCount = 0
+    /// Where replies to chosen and to generated request ids are written.
+    private let chosen: ChangelogKey
+    private let generated: ChangelogKey
+
+    /// - Parameter progress: of the partition, after the batch.
+    package init(progress: PartitionProgress, replies key: (ChangelogKey.RequestIDs) -> ChangelogKey) {
+        self.progress = progress
+        (chosen, generated) = (key(.chosen), key(.generated))
+    }
 
     /// - Parameters:
     ///   - jobs: the finished turns.
     ///   - prepared: what the batch does besides.
     ///   - consumed: how many records the batch consumes.
     /// - Throws: an encoding error; only a defect of ours causes one.
-    package init(
-        jobs: [GrainJob], prepared: PreparedBatch, consumed: Int, place: BatchPlace, origin: BatchOrigin
-    ) throws {
-        progress = place.progress
+    package mutating func take(_ jobs: [GrainJob], _ prepared: PreparedBatch, consumed: Int, origin: BatchOrigin) throws
+    {
         let now = progress.lastTime
         var records: [ProducerRecord] = []
         records.reserveCapacity(3 * jobs.count)
@@ -84,6 +79,8 @@ package struct BatchOutput: Sendable {
                 }
                 changed.insert(commit.grain)
                 commits.append(commit)
+            } else {
+                unchanged.append(jobs[index].grain)
             }
             for (input, verdict) in zip(jobs[index].inputs, jobs[index].verdicts) {
                 turnCount += 1
@@ -92,17 +89,18 @@ package struct BatchOutput: Sendable {
             if !jobs[index].replies.isEmpty { given.append((jobs[index].grain, jobs[index].replies)) }
         }
         for (ids, replies) in RecordedReplies.pages(given, at: now, limits: origin.limits) {
-            let key = ids == .chosen ? place.chosen : place.generated
+            let key = ids == .chosen ? chosen : generated
             pages.append(ReplyPage(key, replies))
             records.append(origin.stateRecord(key, try origin.codec.encode(replies)))
         }
         deleted = prepared.deleted
         records += deleted.map { origin.stateRecord($0, nil) }
-        for outcome in prepared.direct {
-            switch outcome.kind {
-            case .republish(let partition): records.append(DeadLetters.republished(outcome.record, to: partition))
+        for (record, fate) in prepared.others {
+            switch fate {
+            case .turns: break
+            case .republish(let partition): records.append(DeadLetters.republished(record, to: partition))
             case .deadLetter(let code, let reason):
-                try letters.add(outcome.record, grain: nil, code: code, reason: reason, attempts: 0)
+                try letters.add(record, grain: nil, code: code, reason: reason, attempts: 0)
             case .failure(let failure): try tell(failure, &records, origin)
             }
         }

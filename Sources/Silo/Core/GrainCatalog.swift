@@ -32,18 +32,18 @@ package struct GrainCatalog: Sendable {
             guard kinds[grain.type] == nil, volatileKinds[grain.type] == nil else {
                 throw OrchestraError(.badConfiguration, "two grains have the type \"\(grain.type)\"")
             }
-            if let grain = grain as? any VolatileGrain.Type {
-                volatileKinds[grain.type] = try GrainCatalog.volatileKind(of: grain)
+            let made = try GrainCatalog.kind(
+                of: grain, codec: codec, limits: limits, workflows: workflows,
+                streams: grain == WorkflowGrain.self ? streams : [:])
+            if grain is any VolatileGrain.Type, let kind = made as? any VolatileKind {
+                volatileKinds[grain.type] = kind
                 continue
             }
-            guard let grain = grain as? any Grain<Turn>.Type else {
+            guard let kind = made as? any DurableKind else {
                 throw OrchestraError(
                     .badConfiguration, "\(grain) is neither a Grain nor a VolatileGrain",
                     nextStep: "leave its TurnContext as it is")
             }
-            let kind = try GrainCatalog.kind(
-                of: grain, codec: codec, limits: limits, workflows: workflows,
-                streams: grain == WorkflowGrain.self ? streams : [:])
             streams.merge(kind.streams.merging(kind.publishedStreams) { own, _ in own }) { first, _ in first }
             kinds[kind.type] = kind
             for topic in kind.streams.keys { subscribers[topic, default: []].append(kind) }
@@ -80,14 +80,10 @@ package struct GrainCatalog: Sendable {
         }
     }
 
-    private static func kind<G: Grain<Turn>>(
+    private static func kind<G: Grain>(
         of grain: G.Type, codec: any RecordCoding, limits: GrainLimits, workflows: WorkflowCatalog,
         streams: [String: StreamDescription]
-    ) throws(OrchestraError) -> any DurableKind {
-        try TypedDurableKind(grain, codec: codec, limits: limits, workflows: workflows, streams: streams)
-    }
-
-    private static func volatileKind<G: VolatileGrain>(of grain: G.Type) throws(OrchestraError) -> any VolatileKind {
-        try TypedKind(grain)
+    ) throws(OrchestraError) -> any GrainKind {
+        try TypedKind(grain, codec: codec, limits: limits, workflows: workflows, streams: streams)
     }
 }

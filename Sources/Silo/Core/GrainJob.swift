@@ -8,6 +8,10 @@ import OrchestraRecords
 /// the copy as it was. What cannot go on at once (a handler that suspends, a pause before a repetition, a state
 /// whose writer's schema must be fetched) makes ``runImmediately()`` return `false`; ``run(sleeping:)`` goes on.
 package struct GrainJob: Sendable {
+    /// Of a turn that throws.
+    private static let maximumAttempts = 3
+    private static let firstPause = Duration.milliseconds(40)
+
     /// What stays as it is from turn to turn; apart, so that a copy of the job is cheap.
     private final class Given: Sendable {
         let grain: GrainID
@@ -22,13 +26,12 @@ package struct GrainJob: Sendable {
         let memory: [String: ReplyLog.Memory]
         let now: Timestamp
         let sequence: Int64
-        let retries: TurnRetries
         let calls: TurnCalls?
 
         init(
             grain: GrainID, kind: any DurableKind, inputs: [TurnInput], committed: GrainStateRecord?,
             requests: [RecordedRequest], value: Value, memory: [String: ReplyLog.Memory], now: Timestamp,
-            sequence: Int64, retries: TurnRetries, calls: TurnCalls?
+            sequence: Int64, calls: TurnCalls?
         ) {
             self.grain = grain
             self.kind = kind
@@ -39,7 +42,6 @@ package struct GrainJob: Sendable {
             self.memory = memory
             self.now = now
             self.sequence = sequence
-            self.retries = retries
             self.calls = calls
         }
     }
@@ -99,7 +101,7 @@ package struct GrainJob: Sendable {
     ///   - calls: how turns reach other grains.
     package init(
         grain: GrainID, kind: any DurableKind, committed: CommittedGrain?, live: (any Grain)?, inputs: [TurnInput],
-        memory: [String: ReplyLog.Memory] = [:], now: Timestamp, sequence: Int64, retries: TurnRetries,
+        memory: [String: ReplyLog.Memory] = [:], now: Timestamp, sequence: Int64,
         calls: TurnCalls? = nil
     ) {
         var record: GrainStateRecord?
@@ -125,7 +127,7 @@ package struct GrainJob: Sendable {
         checksEachTurn = inputs.count == 1
         given = Given(
             grain: grain, kind: kind, inputs: inputs, committed: record, requests: requests, value: value,
-            memory: memory, now: now, sequence: sequence, retries: retries, calls: calls)
+            memory: memory, now: now, sequence: sequence, calls: calls)
     }
 
     /// Whether it differs from how it was made by more than its state's being decoded.
@@ -440,9 +442,20 @@ package struct GrainJob: Sendable {
     /// Decides what follows from a turn's error: another attempt after a pause, or the end. A command is never tried
     /// again: its caller decides.
     private mutating func reject(_ error: any Error, _ input: TurnInput) {
+        var backoff = Backoff(minimum: GrainJob.firstPause, failures: attempts)
         attempts += 1
-        pause = input.hasCaller ? nil : given.retries.pause(after: error, attempts: attempts)
+        let triesAgain = !input.hasCaller && attempts < GrainJob.maximumAttempts && GrainJob.mayPass(error)
+        pause = triesAgain ? backoff.next() : nil
         if pause == nil { giveUp(.ofHandler(error, grain: grain), input, attempts: attempts) }
+    }
+
+    /// Whether the same turn may succeed if it is run again. Errors that say that the input is wrong will not.
+    private static func mayPass(_ error: any Error) -> Bool {
+        if let error = error as? OrchestraError {
+            return ![.invalidArgument, .tooLarge, .unimplemented, .quarantined, .badConfiguration, .overloaded]
+                .contains(error.code)
+        }
+        return !(error is CancellationError)
     }
 
     private mutating func giveUp(_ error: OrchestraError, _ input: TurnInput, attempts: Int) {

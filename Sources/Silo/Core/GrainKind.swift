@@ -86,13 +86,12 @@ package struct HandlerResult: Sendable {
 /// ``GrainKind`` of one Swift type: its table, ready for dispatch by name.
 package struct TypedKind<G: Grain>: GrainKind {
     package private(set) var streams: [String: StreamDescription] = [:]
-    package private(set) var publishedStreams: [String: StreamDescription] = [:]
+    package private(set) var publishedStreams: [String: StreamDescription]
     package let pace = HandlerPace()
-    /// The commands whose replies come back, by the names of their handlers.
-    fileprivate var replies: [String: String] = [:]
-    fileprivate var lists: Set<String> = []
+    package let environment: TurnEnvironment
+    private let format = G.stateFormat
     /// What queries read, by their names.
-    fileprivate var listsOfQueries: [String: String] = [:]
+    private var listsOfQueries: [String: String] = [:]
     private var bodies: [HandlerName: HandlerEntry<G>.Body] = [:]
     /// Whether they run without suspending: every call asks, and a table of generic values takes longer.
     private var areImmediate: [HandlerName: Bool] = [:]
@@ -103,13 +102,16 @@ package struct TypedKind<G: Grain>: GrainKind {
         bodies.keys.compactMap { if case .command(let name) = $0 { name } else { nil } }.sorted()
     }
     package var queries: [String] { answers.keys.sorted() }
-    fileprivate var timers: Set<String> {
-        Set(bodies.keys.compactMap { if case .timer(let name) = $0 { name } else { nil } })
-    }
 
+    /// - Parameter others: streams that it may publish to besides those that it declares.
     /// - Throws: ``OrchestraError`` with `badConfiguration` when two handlers have the same name, or the name of a topic or
     ///   list is none.
-    package init(_: G.Type) throws(OrchestraError) {
+    package init(
+        _: G.Type, codec: any RecordCoding, limits: GrainLimits, workflows: WorkflowCatalog,
+        streams others: [String: StreamDescription] = [:]
+    ) throws(OrchestraError) {
+        var (timers, lists, replies) = (Set<String>(), Set<String>(), [String: String]())
+        publishedStreams = others
         for entry in G.handlers.entries {
             switch entry.content {
             case .turn(let name, let stream, let command, let body):
@@ -118,7 +120,9 @@ package struct TypedKind<G: Grain>: GrainKind {
                     streams[stream.topic] = stream
                 }
                 if case .reply(let name) = name { replies[name] = command }
-                try add(body, name)
+                if case .timer(let name) = name { timers.insert(name) }
+                guard bodies.updateValue(body, forKey: name) == nil else { throw TypedKind.doubled("\(name)") }
+                areImmediate[name] = if case .immediate = body { true } else { false }
             case .query(let name, let list, let answer):
                 listsOfQueries[name] = list
                 guard answers.updateValue(answer, forKey: name) == nil else {
@@ -133,11 +137,13 @@ package struct TypedKind<G: Grain>: GrainKind {
                 guard lists.insert(list).inserted else { throw TypedKind.doubled("Keeps(\(list))") }
             }
         }
-    }
-
-    private mutating func add(_ body: HandlerEntry<G>.Body, _ name: HandlerName) throws(OrchestraError) {
-        guard bodies.updateValue(body, forKey: name) == nil else { throw TypedKind.doubled("\(name)") }
-        areImmediate[name] = if case .immediate = body { true } else { false }
+        // Whoever gives out tasks does so to every pool.
+        if publishedStreams[Topics.agentTasks] != nil {
+            for pool in workflows.pools { publishedStreams[pool.topic] = StreamDescription(.agentTasks(for: pool)) }
+        }
+        environment = TurnEnvironment(
+            codec: codec, publishable: Set(streams.keys).union(publishedStreams.keys), timers: timers,
+            replies: replies, lists: lists, limits: limits, workflows: workflows)
     }
 
     private static func doubled(_ handler: String) -> OrchestraError {
@@ -154,6 +160,10 @@ package struct TypedKind<G: Grain>: GrainKind {
     package func runImmediately(
         _ handler: HandlerName, _ payload: TurnPayload, on grain: any Grain, turn: inout G.TurnContext
     ) throws -> HandlerResult {
+        if case .query(let name) = handler, case .command(let query) = payload, let turn = turn as? Turn {
+            let context = QueryContext(grain: turn.grain, version: UInt64(clamping: turn.sequence))
+            return HandlerResult(grain: grain, reply: try answer(name, query, from: grain, context: context))
+        }
         guard case .immediate(let body) = bodies[handler] else {
             throw OrchestraError(.unimplemented, "grain type \(type) has no handler \(handler)")
         }
@@ -174,7 +184,7 @@ package struct TypedKind<G: Grain>: GrainKind {
     }
 
     package func hasQuery(_ name: String) -> Bool {
-        answers[name] != nil || name == ReadElements.name && !lists.isEmpty
+        answers[name] != nil || name == ReadElements.name && !environment.lists.isEmpty
     }
 
     package func answer(
@@ -189,66 +199,8 @@ package struct TypedKind<G: Grain>: GrainKind {
 
 extension TypedKind: VolatileKind where G.TurnContext == VolatileTurn {}
 
-/// ``DurableKind`` of one Swift type.
-package struct TypedDurableKind<G: Grain>: DurableKind where G.TurnContext == Turn {
-    private let table: TypedKind<G>
-    private let format: StateFormat<G>
-    package let publishedStreams: [String: StreamDescription]
-    package let environment: TurnEnvironment
-
-    /// - Throws: as ``TypedKind``.
-    ///
-    /// - Parameter streams: what it may publish to besides what it declares.
-    package init(
-        _: G.Type, codec: any RecordCoding, limits: GrainLimits, workflows: WorkflowCatalog,
-        streams: [String: StreamDescription] = [:]
-    ) throws(OrchestraError) {
-        table = try TypedKind(G.self)
-        format = G.stateFormat
-        var published = table.publishedStreams.merging(streams) { own, _ in own }
-        // Whoever gives out tasks does so to every pool.
-        if published[Topics.agentTasks] != nil {
-            for pool in workflows.pools { published[pool.topic] = StreamDescription(.agentTasks(for: pool)) }
-        }
-        publishedStreams = published
-        environment = TurnEnvironment(
-            codec: codec, publishable: Set(table.streams.keys).union(published.keys), timers: table.timers,
-            replies: table.replies, lists: table.lists, limits: limits, workflows: workflows)
-    }
-
-    package var type: GrainType { table.type }
-    package var commands: [String] { table.commands }
-    package var queries: [String] { table.queries }
-    package var streams: [String: StreamDescription] { table.streams }
-
-    package func initial() -> any Grain { table.initial() }
-    package func runsImmediately(_ handler: HandlerName) -> Bool? { table.runsImmediately(handler) }
-    package func hasQuery(_ name: String) -> Bool { table.hasQuery(name) }
-
-    package func answer(
-        _ query: String, _ payload: Bytes, from grain: any Grain, context: QueryContext
-    ) throws -> Bytes {
-        try table.answer(query, payload, from: grain, context: context)
-    }
-
-    package func runImmediately(
-        _ handler: HandlerName, _ payload: TurnPayload, on grain: any Grain, turn: inout Turn
-    ) throws -> HandlerResult {
-        if case .query(let name) = handler, case .command(let query) = payload {
-            let context = QueryContext(grain: turn.grain, version: UInt64(clamping: turn.sequence))
-            return HandlerResult(grain: grain, reply: try answer(name, query, from: grain, context: context))
-        }
-        return try table.runImmediately(handler, payload, on: grain, turn: &turn)
-    }
-
-    package func run(
-        _ handler: HandlerName, _ payload: TurnPayload, on grain: any Grain, turn: inout Turn
-    ) async throws -> HandlerResult {
-        if case .query = handler { return try runImmediately(handler, payload, on: grain, turn: &turn) }
-        return try await table.run(handler, payload, on: grain, turn: &turn)
-    }
-
-    package func list(of query: String) -> String? { table.listsOfQueries[query] }
+extension TypedKind: DurableKind where G.TurnContext == Turn {
+    package func list(of query: String) -> String? { listsOfQueries[query] }
 
     package var stateCodec: StateCodec { format.codec }
 

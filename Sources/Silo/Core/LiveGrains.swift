@@ -55,7 +55,7 @@ package struct LiveGrains: Sendable {
     package var count: Int { young.grains.count + old.grains.count }
     package var bytes: Int { young.bytes + old.bytes }
 
-    /// The decoded state of a grain, if it is at hand. For turns: only one that changes the grain counts as a use.
+    /// The decoded state of a grain, if it is at hand. For turns, which count as uses when their batch is published.
     subscript(grain: GrainID) -> (any Grain)? { young.grains[grain]?.value ?? old.grains[grain]?.value }
 
     /// The decoded state of a grain, if it is at hand.

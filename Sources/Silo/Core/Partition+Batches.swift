@@ -19,7 +19,7 @@ extension Partition {
 
     package enum Next: Sendable {
         case wait
-        case run(PendingBatch)
+        case run(Batch)
         case end(PartitionLifecycle.Event)
     }
 
@@ -32,22 +32,23 @@ extension Partition {
     }
 
     /// What to do now.
-    package mutating func next(at now: Moment) -> Next {
+    package mutating func next(at now: Now) -> Next {
         let next = choose(at: now)
         if case .run = next { isRunning = true } else { isRunning = false }
         return next
     }
 
-    private mutating func choose(at now: Moment) -> Next {
+    private mutating func choose(at now: Now) -> Next {
         if isDraining { return nextWhileDraining() }
         if let intakeError { return .end(.failed(intakeError)) }
         if let pausedUntil, pausedUntil > now.instant { return .wait }
         pausedUntil = nil
         if let first = pending.popFirst() { return .run(first) }
         let isCareful = !careful.isEmpty
-        guard let batch = takeBatch(at: now) else { return .wait }
+        guard var batch = takeBatch(at: now) else { return .wait }
         let isAlone = isCareful || suspectsTimers && !batch.timers.isEmpty
-        return .run(PendingBatch(batch: batch, isSuspect: isAlone && batch.inputName != nil))
+        batch.isSuspect = isAlone && batch.inputName != nil
+        return .run(batch)
     }
 
     /// Records positions that have moved past control markers, if that is possible now. Should nobody serve the partition for as long
@@ -58,10 +59,10 @@ extension Partition {
         }
         var batch = Batch()
         batch.commitsPositions = true
-        return .run(PendingBatch(batch: batch))
+        return .run(batch)
     }
 
-    private mutating func takeBatch(at now: Moment) -> Batch? {
+    private mutating func takeBatch(at now: Now) -> Batch? {
         var batch = Batch()
         // One input at a time then. Calls end with their callers: all of them come together, every other time.
         let isCareful = !careful.isEmpty
@@ -98,7 +99,7 @@ extension Partition {
         return batch
     }
 
-    private mutating func takeTimers(into batch: inout Batch, at now: Moment, limit: Int) {
+    private mutating func takeTimers(into batch: inout Batch, at now: Now, limit: Int) {
         let limit = isSuspicious ? 1 : loneTimers == nil ? limit : min(limit, Partition.maximumLoneTimers)
         batch.timers = state.takeDueTimers(at: state.time(at: now), limit: limit)
         if batch.timers.isEmpty { loneTimers = nil }
@@ -126,7 +127,7 @@ extension Partition {
 
         /// The turns of a batch.
         package func jobs(
-            for prepared: PreparedBatch, _ catalog: GrainCatalog, retries: TurnRetries, calls: TurnCalls
+            for prepared: PreparedBatch, _ catalog: GrainCatalog, calls: TurnCalls
         ) -> [GrainJob] {
             var (jobs, pages, calls) = ([GrainJob](), ReplyLog.OpenPages(), calls)
             let (groups, sequence) = (prepared.grouped(), state.sequence + 1)
@@ -143,22 +144,25 @@ extension Partition {
                     GrainJob(
                         grain: grain, kind: kind, committed: committed, live: state.live[grain], inputs: inputs,
                         memory: state.memory(of: inputs, of: grain, at: now, open: &pages), now: now,
-                        sequence: sequence, retries: retries, calls: calls))
+                        sequence: sequence, calls: calls))
             }
             return jobs
         }
 
-        /// Where the partition stands after a batch.
-        package func place(after batch: Batch) -> BatchPlace {
+        /// Decoding may have waited for the registry: turns shall not begin in the past.
+        package mutating func advance(to wall: Timestamp) { now = max(now, wall) }
+
+        /// What comes out of a batch before its turns: where the partition stands after it.
+        package func output(of batch: Batch) -> BatchOutput {
             let progress = PartitionProgress(
                 sequence: state.sequence + 1, nextOffsets: batch.positions(from: takenIn), lastTime: now,
                 forgottenCallsEnd: state.forgottenCallsEnd, suspects: suspects.filter { $0.input != batch.inputName })
-            return BatchPlace(progress: progress, replies: state.replies.nextKey)
+            return BatchOutput(progress: progress, replies: state.replies.nextKey)
         }
     }
 
     /// Let go of it before the batch is published, or that copies the state.
-    package mutating func basis(at moment: Moment) -> Basis {
+    package mutating func basis(at moment: Now) -> Basis {
         let now = state.time(at: moment)
         return Basis(
             state: state, now: now, takenIn: takenIn, suspects: isSuspicious ? state.progress?.suspects ?? [] : [])
@@ -178,9 +182,10 @@ extension Partition {
             state.apply(output, fired: batch.timers)
             positionsAheadSince = nil
         }
+        for grain in output.unchanged { _ = state.liveGrain(grain) }
         takenIn = output.progress.nextOffsets
         // A batch may have been split: the others of its commands are still to come.
-        inFlight = pending.flatMap(\.batch.calls)
+        inFlight = pending.flatMap(\.calls)
         let replies = output.replies.map { call, reply in
             (call, GrainCallReply(version: state.version(of: call.request.grain), payload: reply))
         }
@@ -191,7 +196,7 @@ extension Partition {
 
     /// Positions that moved past control markers only: worth no transaction now.
     package mutating func publishPositions(of batch: Batch, at instant: ContinuousClock.Instant) -> Answers {
-        inFlight = pending.flatMap(\.batch.calls)
+        inFlight = pending.flatMap(\.calls)
         trust(batch.events)
         takenIn = batch.positions(from: takenIn)
         if takenIn != state.progress?.nextOffsets, positionsAheadSince == nil { positionsAheadSince = instant }
@@ -203,17 +208,17 @@ extension Partition {
     /// The registry cannot be reached: the records of a batch go back from this one on, with its timers, and no others
     /// are taken for a while. If parts of a batch that was split wait behind this one, they would overtake them: then all
     /// of it waits.
-    package mutating func giveBack(_ batch: inout PendingBatch, from index: Int, at instant: ContinuousClock.Instant) {
+    package mutating func giveBack(_ batch: inout Batch, from index: Int, at instant: ContinuousClock.Instant) {
         let until = instant + Partition.pauseWithoutSource
         guard pending.isEmpty else {
             retry(batch, until: until)
-            batch.batch = Batch()
+            batch = Batch()
             return
         }
-        returnEvents(Array(batch.batch.events[index...]))
-        batch.batch.events.removeSubrange(index...)
-        state.reinstate(batch.batch.timers)
-        batch.batch.timers = []
+        returnEvents(Array(batch.events[index...]))
+        batch.events.removeSubrange(index...)
+        state.reinstate(batch.timers)
+        batch.timers = []
         recordsBlockedUntil = until
     }
 
@@ -221,17 +226,17 @@ extension Partition {
     ///
     /// - Parameter isObstructed: whether it is only what they read of other grains. Then only the batch's records and timers
     ///   wait, and its commands run without them; unless there are records behind it that would overtake it.
-    package mutating func wait(_ batch: PendingBatch, isObstructed: Bool, at instant: ContinuousClock.Instant) {
+    package mutating func wait(_ batch: Batch, isObstructed: Bool, at instant: ContinuousClock.Instant) {
         let until = instant + Partition.pauseWithoutSource
-        guard isObstructed, pending.isEmpty, batch.contentAborts == 0, !batch.batch.commitsPositions else {
+        guard isObstructed, pending.isEmpty, batch.contentAborts == 0, !batch.commitsPositions else {
             return retry(batch, until: until)
         }
-        returnEvents(batch.batch.events)
-        state.reinstate(batch.batch.timers)
+        returnEvents(batch.events)
+        state.reinstate(batch.timers)
         obstructedUntil = until
         var calls = Batch()
-        calls.calls = batch.batch.calls
-        if !calls.calls.isEmpty { pending.append(PendingBatch(batch: calls)) }
+        calls.calls = batch.calls
+        if !calls.calls.isEmpty { pending.append(calls) }
     }
 
     private mutating func returnEvents(_ rest: [IntakeEvent]) {
@@ -252,7 +257,7 @@ extension Partition {
     ///
     /// - Returns: an error after which the partition cannot be served any more.
     package mutating func failed(
-        _ batch: PendingBatch, _ error: EventLogError, at instant: ContinuousClock.Instant
+        _ batch: Batch, _ error: EventLogError, at instant: ContinuousClock.Instant
     ) -> EventLogError? {
         var batch = batch
         switch CommitFailure(error) {
@@ -264,10 +269,10 @@ extension Partition {
         }
         if batch.contentAborts < 2 {
             retry(batch, until: nil)
-        } else if batch.batch.inputCount > 1 {
-            pending.prepend(contentsOf: Partition.singles(of: batch.batch))
-        } else if batch.batch.condemned?.code != .tooLarge {
-            batch.batch.condemned = OrchestraError(
+        } else if batch.inputCount > 1 {
+            pending.prepend(contentsOf: batch.singles)
+        } else if batch.condemned?.code != .tooLarge {
+            batch.condemned = OrchestraError(
                 .tooLarge, "its transaction was refused: \(error.message) [\(error.name)]", cause: error)
             retry(batch, until: nil)
         } else {
@@ -276,15 +281,7 @@ extension Partition {
         return nil
     }
 
-    private static func singles(of batch: Batch) -> [PendingBatch] {
-        var rest = batch
-        var singles: [PendingBatch] = []
-        while !rest.isWithoutInput { singles.append(PendingBatch(batch: rest.takeFirstInput(), contentAborts: 1)) }
-        if !rest.events.isEmpty { singles.append(PendingBatch(batch: rest)) }
-        return singles
-    }
-
-    private mutating func retry(_ batch: PendingBatch, until: ContinuousClock.Instant?) {
+    private mutating func retry(_ batch: Batch, until: ContinuousClock.Instant?) {
         pending.prepend(batch)
         if let until { pausedUntil = until }
     }

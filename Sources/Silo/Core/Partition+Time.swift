@@ -26,7 +26,7 @@ extension Partition {
         package var next: ContinuousClock.Instant?
     }
 
-    package mutating func look(at now: Moment, isOverBudget: Bool) -> Findings {
+    package mutating func look(at now: Now, isOverBudget: Bool) -> Findings {
         var findings = Findings()
         findings.answers.refuse(mailbox.takeExpired(at: now.instant), OrchestraError.late)
         findings.answers.refuse(inFlight.filter { $0.deadline <= now.instant && !$0.isAnswered }) { request in
@@ -53,16 +53,16 @@ extension Partition {
         return findings
     }
 
-    private mutating func noticeLead(at now: Moment) -> Duration? {
+    private mutating func noticeLead(at now: Now) -> Duration? {
         let lead = state.time(at: now).duration(since: now.wall)
         let wasAhead = isAhead
         isAhead = lead > Partition.usualLead
         return isAhead && !wasAhead ? lead : nil
     }
 
-    private mutating func nextWork(at now: Moment) -> ContinuousClock.Instant? {
+    private mutating func nextWork(at now: Now) -> ContinuousClock.Instant? {
         var next = obstructedUntil
-        if next == nil, !holdsTimers, let due = state.timers.nextDue {
+        if next == nil, !holdsTimers, let due = state.nextDue {
             next = now.instant + Partition.wait(for: due, from: state.time(at: now))
         }
         if let pausedUntil { return .earliest(next, pausedUntil) }

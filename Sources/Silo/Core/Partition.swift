@@ -60,7 +60,7 @@ package struct Partition: Sendable {
     /// Whether a batch is under way.
     package var isRunning = false
     /// Batches to be run before anything else: they have been aborted.
-    package var pending: Deque<PendingBatch> = []
+    package var pending: Deque<Batch> = []
 
     /// Until when nothing is run: the last transaction was aborted by trouble with the network.
     package var pausedUntil: ContinuousClock.Instant?
@@ -302,21 +302,8 @@ package struct Partition: Sendable {
     }
 }
 
-/// A batch that is to be run (again).
-package struct PendingBatch: Sendable {
-    package var batch: Batch
-    /// How often its transaction was aborted for what it contains.
-    package var contentAborts = 0
-    /// Whether to write down that its only input is run alone: it may end this process.
-    package var isSuspect = false
-
-    package init(batch: Batch, contentAborts: Int = 0, isSuspect: Bool = false) {
-        (self.batch, self.contentAborts, self.isSuspect) = (batch, contentAborts, isSuspect)
-    }
-}
-
 /// The present, by both clocks.
-package struct Moment: Sendable {
+package struct Now: Sendable {
     package var instant: ContinuousClock.Instant
     package var wall: Timestamp
 

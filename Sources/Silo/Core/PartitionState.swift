@@ -1,3 +1,4 @@
+import HeapModule
 package import OrchestraCore
 package import OrchestraRecords
 
@@ -27,14 +28,18 @@ package struct PartitionState: Sendable {
     /// `nil` until the first transaction after the claim.
     package private(set) var progress: PartitionProgress?
     package private(set) var claims = PartitionClaims()
-    package private(set) var timers = TimerQueue()
+    /// What is to come. The truth is in the grains' records and the ``ReplyLog``: entries are only added, and one whose timer has since
+    /// been cancelled, moved or fired is recognised when it comes up.
+    private var timers = Heap<TimerEntry>()
+    /// When the earliest of them is due.
+    package var nextDue: Timestamp? { timers.min?.dueAt }
     /// What the grains' records take, in bytes.
     private var grainBytes = 0
     /// What all of it takes, in bytes.
     package var stateBytes: Int { grainBytes + replies.bytes + lists.bytes }
     private(set) var live: LiveGrains
     /// From where time goes on while the wall clock is behind it.
-    private var lead: Moment?
+    private var lead: Now?
     /// Grain types that this silo does not know keep their state, but their timers wait for a silo that does.
     private let knownTypes: Set<GrainType>
     private let limits: GrainLimits
@@ -96,7 +101,7 @@ package struct PartitionState: Sendable {
     package mutating func finishRestore() {
         // A query that outlasted the service before may have kept a state that records have replaced since.
         live = live.emptied()
-        timers = TimerQueue()
+        timers = Heap()
         for (grain, value) in grains {
             guard case .readable(let record) = value else { continue }
             addTimers(of: grain, record, beyond: nil)
@@ -126,14 +131,14 @@ package struct PartitionState: Sendable {
     ///
     /// A clock that was ahead for a moment must not hold all timers until the others have caught up. So time goes on
     /// meanwhile, at half its pace: then they do catch up.
-    package mutating func time(at now: Moment) -> Timestamp {
+    package mutating func time(at now: Now) -> Timestamp {
         guard let last = progress?.lastTime else { return now.wall }
         let time = lead.map { max(last, $0.wall.advanced(by: (now.instant - $0.instant) / 2)) } ?? last
         guard now.wall < time else {
             lead = nil
             return now.wall
         }
-        if lead == nil { lead = Moment(instant: now.instant, wall: last) }
+        if lead == nil { lead = Now(instant: now.instant, wall: last) }
         return time
     }
 
@@ -162,7 +167,7 @@ package struct PartitionState: Sendable {
     /// Takes out the timers that are due. Put them back with ``reinstate(_:)`` if their batch does not commit.
     package mutating func takeDueTimers(at now: Timestamp, limit: Int) -> [TimerEntry] {
         var due: [TimerEntry] = []
-        while due.count < limit, let entry = timers.popDue(at: now) {
+        while due.count < limit, let nextDue, nextDue <= now, let entry = timers.popMin() {
             if case .replies(let page) = entry.subject {
                 // Forgetting needs no commit: whoever restores the page finds its time over, too.
                 if let end = replies.end(of: page), end <= now { replies.forget(page) }
@@ -174,7 +179,7 @@ package struct PartitionState: Sendable {
     }
 
     package mutating func reinstate(_ entries: [TimerEntry]) {
-        for entry in entries { timers.add(entry) }
+        for entry in entries { timers.insert(entry) }
     }
 
     /// Takes over what has been committed.
@@ -227,7 +232,7 @@ package struct PartitionState: Sendable {
     private mutating func addTimers(of grain: GrainID, _ record: GrainStateRecord, beyond old: GrainStateRecord?) {
         guard knownTypes.contains(grain.type) else { return }
         for timer in record.timers where old?.timers.contains(timer) != true {
-            timers.add(TimerEntry(dueAt: timer.dueAt, subject: .timer(grain, name: timer.name)))
+            timers.insert(TimerEntry(dueAt: timer.dueAt, subject: .timer(grain, name: timer.name)))
         }
     }
 
@@ -251,7 +256,7 @@ package struct PartitionState: Sendable {
     /// Has the records of a list deleted, a batch of them at a time.
     private mutating func delete(_ list: ListID) {
         let now = progress?.lastTime ?? Timestamp(millisecondsSinceEpoch: 0)
-        for key in lists.keys(of: list) { timers.add(TimerEntry(dueAt: now, subject: .deletion(key))) }
+        for key in lists.keys(of: list) { timers.insert(TimerEntry(dueAt: now, subject: .deletion(key))) }
     }
 
     private mutating func addEnd(of page: ChangelogKey, _ until: Timestamp) {
@@ -260,7 +265,7 @@ package struct PartitionState: Sendable {
         let interval = max(limits.forgettingInterval.wholeMilliseconds, 1)
         let end = min(until.millisecondsSinceEpoch, .max - interval)
         let dueAt = Timestamp(millisecondsSinceEpoch: (end / interval + 1) * interval)
-        timers.add(TimerEntry(dueAt: dueAt, subject: subject))
+        timers.insert(TimerEntry(dueAt: dueAt, subject: subject))
     }
 
     /// - Parameter value: `nil` removes the grain.

@@ -8,7 +8,6 @@ struct PartitionContext: Sendable {
     var generation: Int64
     /// The silo's own, which goes into its claims.
     var transactionalID: String
-    var retries: TurnRetries
     /// Gets rivals out of the way.
     var succession: any Succession
     /// Takes the calls of turns to other grains.

@@ -23,6 +23,10 @@ package protocol TransactionSink: Sendable {
     func close() async
 }
 
+extension TransactionalProducer: TransactionSink {
+    package func commit(_ batch: TransactionBatch) async throws(EventLogError) { try await commit(batch.records) }
+}
+
 /// A bounded stream of records and ends of partitions; see `EventLog.Intake`.
 package protocol IntakeSource: Sendable {
     func next(maximumRecords: Int) async throws(EventLogError) -> [IntakeEvent]
@@ -90,10 +94,9 @@ struct KafkaSiloLog: SiloLog {
     }
 
     func makeProducer(_ transactionalID: String) throws(EventLogError) -> any TransactionSink {
-        KafkaTransactions(
-            producer: try TransactionalProducer(
-                configuration.kafka, transactionalID: transactionalID,
-                transactionTimeout: configuration.transactionTimeout, logger: logger))
+        try TransactionalProducer(
+            configuration.kafka, transactionalID: transactionalID,
+            transactionTimeout: configuration.transactionTimeout, logger: logger)
     }
 
     func openHeartbeats() async throws(EventLogError) -> any IntakeSource {
@@ -116,14 +119,6 @@ struct KafkaSiloLog: SiloLog {
         await changelogs.close()
         await admin.close()
     }
-}
-
-private struct KafkaTransactions: TransactionSink {
-    let producer: TransactionalProducer
-
-    func initialize(timeout: Duration) async throws(EventLogError) { try await producer.initialize(timeout: timeout) }
-    func commit(_ batch: TransactionBatch) async throws(EventLogError) { try await producer.commit(batch.records) }
-    func close() async { await producer.close() }
 }
 
 private struct KafkaPartitionLog: PartitionLog {

@@ -18,59 +18,53 @@ extension PartitionRuntime {
     /// Runs a batch and commits it.
     ///
     /// - Returns: an error after which the partition cannot be served any more.
-    func run(_ pending: PendingBatch, _ producer: any TransactionSink) async -> EventLogError? {
-        guard pending.isSuspect else { return await runNow(pending, producer) }
+    func run(_ batch: Batch, _ producer: any TransactionSink) async -> EventLogError? {
+        guard batch.isSuspect else { return await runNow(batch, producer) }
         // One of them at a time in this process: if it ends, it is known of what.
         return await context.suspectGate.enter {
-            var pending = pending
+            var batch = batch
             do throws(EventLogError) {
-                try await writeDown(&pending, producer)
+                try await writeDown(&batch, producer)
             } catch {
-                return handle(error, of: pending)
+                return handle(error, of: batch)
             }
-            return await runNow(pending, producer)
+            return await runNow(batch, producer)
         }
     }
 
-    private func runNow(_ pending: PendingBatch, _ producer: any TransactionSink) async -> EventLogError? {
-        if pending.batch.isWithoutInput, !pending.batch.commitsPositions {
+    private func runNow(_ batch: Batch, _ producer: any TransactionSink) async -> EventLogError? {
+        if batch.isWithoutInput, !batch.commitsPositions {
             // Positions that moved past control markers only are worth no transaction now.
-            partition.publishPositions(of: pending.batch, at: context.clocks.monotonic()).give()
+            partition.publishPositions(of: batch, at: context.clocks.monotonic()).give()
             askForTick()
             return nil
         }
         let epoch = epoch
-        switch await runTurns(of: pending.batch) {
+        switch await runTurns(of: batch) {
         case .undecoded(let index):
             // That record and those behind it go back, and the batch does without them.
-            var rest = pending
+            var rest = batch
             partition.giveBack(&rest, from: index, at: context.clocks.monotonic())
             askForTick()
-            return rest.batch.events.isEmpty && rest.batch.calls.isEmpty ? nil : await runNow(rest, producer)
-        case .done(.success(let output)): return await commit(output, pending, producer, epoch: epoch)
+            return rest.events.isEmpty && rest.calls.isEmpty ? nil : await runNow(rest, producer)
+        case .done(.success(let output)): return await commit(output, batch, producer, epoch: epoch)
         // Every record type is registered before a partition is served: only a defect of ours gets here.
         case .done(.failure(let error)): return .closed("the batch cannot be encoded: \(error)")
         case .blocked(let jobs):
-            wait(pending, for: jobs)
+            wait(batch, for: jobs)
             return nil
         }
     }
 
     /// Writes down that an input is run alone. If that ends this process, the next owner knows, and in the end condemns it: else it
     /// would end one silo after the other for ever.
-    private func writeDown(_ pending: inout PendingBatch, _ producer: any TransactionSink) async throws(EventLogError) {
-        guard let name = pending.batch.inputName else { return }
+    private func writeDown(_ batch: inout Batch, _ producer: any TransactionSink) async throws(EventLogError) {
+        guard let name = batch.inputName else { return }
         let suspect = SuspectInput(
             input: name, deaths: 0, silo: context.origin.nodeID, generation: context.generation)
         let wall = context.clocks.wall()
         let (progress, deaths) = partition.progress(with: suspect, at: wall)
-        if deaths >= Partition.maximumDeaths, pending.batch.condemned == nil {
-            // Two more have ended, which have not run the function of a workflow: see `isKept`. One may have had another reason.
-            let code = deaths > Partition.maximumDeaths + 1 ? OrchestraError.Code.internalError : .handlerFailed
-            pending.batch.condemned = OrchestraError(
-                code, "every silo that has handled it has ended, the last ones while they tried it alone",
-                nextStep: "see what they have said last, mend the handler, and replay it")
-        }
+        batch.condemn(after: deaths)
         logger.warning(
             "owners of this partition have ended again and again; an input is run alone",
             metadata: ["input": "\(name)", "ended": "\(deaths)"])
@@ -82,12 +76,12 @@ extension PartitionRuntime {
         }
         try await producer.commit(TransactionBatch(records: [record]))
         partition.state.restore(.progress(progress))
-        pending.isSuspect = false
+        batch.isSuspect = false
     }
 
     /// - Parameter epoch: of the lease, when the turns began.
     private func commit(
-        _ output: BatchOutput, _ pending: PendingBatch, _ producer: any TransactionSink, epoch: Int
+        _ output: BatchOutput, _ batch: Batch, _ producer: any TransactionSink, epoch: Int
     ) async -> EventLogError? {
         if let transaction = output.transaction {
             let start = context.clocks.monotonic()
@@ -95,15 +89,15 @@ extension PartitionRuntime {
             do throws(EventLogError) {
                 try await producer.commit(transaction)
             } catch {
-                return handle(error, of: pending)
+                return handle(error, of: batch)
             }
             let duration = context.clocks.monotonic() - start
             context.metrics.commitTime.recordNanoseconds(duration.nanoseconds)
-            context.metrics.batchSize.record(pending.batch.inputCount)
+            context.metrics.batchSize.record(batch.inputCount)
             logger.trace(
                 "committed",
                 metadata: [
-                    "sequence": "\(output.progress.sequence)", "inputs": "\(pending.batch.inputCount)",
+                    "sequence": "\(output.progress.sequence)", "inputs": "\(batch.inputCount)",
                     "records": "\(transaction.records.count)", "microseconds": "\(duration.nanoseconds / 1_000)",
                 ])
         } else if !output.refusals.isEmpty || !output.replies.isEmpty {
@@ -118,7 +112,7 @@ extension PartitionRuntime {
                     isTold: true)
             }
         }
-        publish(output, pending.batch)
+        publish(output, batch)
         return nil
     }
 
@@ -158,101 +152,37 @@ extension PartitionRuntime {
     }
 
     private nonisolated func runTurns(of batch: Batch, _ basis: Partition.Basis) async -> Outcome {
-        var (prepared, blocked) = await decode(batch)
-        if let blocked { return .undecoded(blocked) }
-        takeCallsAndTimers(of: batch, &prepared)
+        var (prepared, basis) = (PreparedBatch(), basis)
+        let (catalog, origin) = (context.catalog, context.origin)
+        for case (let index, .record(let record)) in batch.events.enumerated() {
+            do throws(OrchestraError) {
+                let fate =
+                    if let known = catalog.knownFate(of: record, at: origin) { known } else {
+                        try await catalog.fate(of: record, at: origin)
+                    }
+                prepared.take(record, fate, condemned: batch.condemned)
+            } catch {
+                logger.warning("records wait for the schema registry", metadata: ["error": "\(error)"])
+                return .undecoded(index)
+            }
+        }
+        prepared.takeCallsAndTimers(of: batch)
+        basis.advance(to: context.clocks.wall())
         var calls = TurnCalls(handler: context.calls, now: context.clocks.monotonic)
         calls.isDangerous = batch.condemned != nil
-        let place = basis.place(after: batch)
+        let empty = basis.output(of: batch)
         let consumed = batch.recordCount + (batch.commitsPositions ? 1 : 0)
-        return await turns.run(basis.jobs(for: prepared, context.catalog, retries: context.retries, calls: calls)) {
-            [prepared, origin = context.origin] jobs in
+        return await turns.run(basis.jobs(for: prepared, catalog, calls: calls)) { [prepared] jobs in
             if jobs.indices.contains(where: { jobs[$0].blocked != nil }) { return .blocked(jobs) }
-            return .done(
-                Result {
-                    try BatchOutput(jobs: jobs, prepared: prepared, consumed: consumed, place: place, origin: origin)
-                })
-        }
-    }
-
-    /// - Returns: what the records are, up to the index of the first that has to wait for the registry.
-    private nonisolated func decode(_ batch: Batch) async -> (PreparedBatch, blocked: Int?) {
-        var prepared = PreparedBatch()
-        let preparation = RecordPreparation(
-            catalog: context.catalog, partitioner: context.origin.partitioner, partition: number,
-            codec: context.origin.codec)
-        for (index, event) in batch.events.enumerated() {
-            guard case .record(let record) = event else { continue }
-            var result = preparation.prepare(record)
-            if case .needsSchema = result {
-                do throws(OrchestraError) {
-                    result = try await preparation.prepareFetching(record)
-                } catch {
-                    logger.warning("records wait for the schema registry", metadata: ["error": "\(error)"])
-                    return (prepared, index)
-                }
-            }
-            take(result, record, &prepared, batch.condemned)
-        }
-        return (prepared, nil)
-    }
-
-    private nonisolated func take(
-        _ result: RecordPreparation.Result, _ record: ConsumedRecord, _ prepared: inout PreparedBatch,
-        _ condemned: OrchestraError?
-    ) {
-        if let condemned {
-            if case .turns(let inputs) = result, let input = inputs.first, inputs.count == 1 {
-                if isKept(by: input.grain, condemned) { return prepared.inputs.append(input) }
-                // Its teller hears of it.
-                if input.replyAddress != nil { return prepared.inputs.append(input.condemned(condemned)) }
-            }
-            let kind = DirectOutcome.Kind.deadLetter(code: condemned.code.rawValue, reason: condemned.description)
-            prepared.direct.append(DirectOutcome(record: record, kind: kind))
-            return
-        }
-        switch result {
-        case .turns(let inputs): prepared.inputs += inputs
-        case .direct(let kind): prepared.direct.append(DirectOutcome(record: record, kind: kind))
-        case .needsSchema:
-            let kind = DirectOutcome.Kind.deadLetter(code: "undecodable", reason: "no stream has its schema")
-            prepared.direct.append(DirectOutcome(record: record, kind: kind))
-        }
-    }
-
-    /// Whether a grain takes an input all the same that has ended its silos: a workflow writes it down, and does not run its
-    /// function. If that ends two more, it was not the function.
-    private nonisolated func isKept(by grain: GrainID, _ condemned: OrchestraError?) -> Bool {
-        grain.type == WorkflowGrain.type && condemned?.code == .handlerFailed
-    }
-
-    private nonisolated func takeCallsAndTimers(of batch: Batch, _ prepared: inout PreparedBatch) {
-        for call in batch.calls where !call.isAnswered {
-            prepared.inputs.append(
-                TurnInput(
-                    source: .call(call), grain: call.request.grain, handler: .command(call.request.method),
-                    payload: .command(call.request.payload), traceParent: call.request.traceParent,
-                    condemned: batch.condemned))
-        }
-        // Last: a call may have waited for an owner since before they were due.
-        for entry in batch.timers {
-            switch entry.subject {
-            case .deletion(let key): prepared.deleted.append(key)
-            // Forgotten already.
-            case .replies: break
-            case .timer(let grain, let name):
-                prepared.inputs.append(
-                    TurnInput(
-                        source: .timer(GrainTimer(name: name, dueAt: entry.dueAt)), grain: grain, handler: .timer(name),
-                        payload: .timer, condemned: isKept(by: grain, batch.condemned) ? nil : batch.condemned))
-            }
+            var output = empty
+            return .done(Result { try output.take(jobs, prepared, consumed: consumed, origin: origin) }.map { output })
         }
     }
 
     // MARK: Obstacles
 
     /// What a turn needs cannot be read now.
-    private func wait(_ pending: PendingBatch, for jobs: [GrainJob]) {
+    private func wait(_ batch: Batch, for jobs: [GrainJob]) {
         let blocked = jobs.filter { $0.blocked != nil }
         if let first = blocked.first, let error = first.blocked {
             logger.warning(
@@ -261,14 +191,14 @@ extension PartitionRuntime {
         }
         let isObstructed = blocked.allSatisfy(\.isObstructed)
         let instant = context.clocks.monotonic()
-        partition.wait(pending, isObstructed: isObstructed, at: instant)
+        partition.wait(batch, isObstructed: isObstructed, at: instant)
         askForTick()
     }
 
     /// The transaction of a batch has failed.
     ///
     /// - Returns: an error after which the partition cannot be served any more.
-    private func handle(_ error: EventLogError, of pending: PendingBatch) -> EventLogError? {
+    private func handle(_ error: EventLogError, of batch: Batch) -> EventLogError? {
         context.metrics.aborts.increment()
         switch CommitFailure(error) {
         case .ownershipInDoubt: break
@@ -280,13 +210,13 @@ extension PartitionRuntime {
             logger.warning(
                 "a transaction was aborted for what it contains",
                 metadata: [
-                    "error": "\(error)", "times": "\(pending.contentAborts + 1)",
-                    "inputs": "\(pending.batch.inputCount)",
+                    "error": "\(error)", "times": "\(batch.contentAborts + 1)",
+                    "inputs": "\(batch.inputCount)",
                 ])
         }
         partition.giveCommitUp().give()
         askForTick()
-        return partition.failed(pending, error, at: context.clocks.monotonic())
+        return partition.failed(batch, error, at: context.clocks.monotonic())
     }
 }
 

@@ -72,8 +72,8 @@ extension PartitionRuntime {
             switch next {
             case .wait: await work.wait()
             case .end(let event): return event
-            case .run(let pending):
-                if let error = await run(pending, producer) { return .failed(error) }
+            case .run(let batch):
+                if let error = await run(batch, producer) { return .failed(error) }
             }
         }
     }

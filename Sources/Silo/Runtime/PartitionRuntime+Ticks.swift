@@ -19,7 +19,7 @@ extension PartitionRuntime {
                 "a turn took too long and was abandoned",
                 metadata: ["grain": "\(grain)", "stillRunning": "\(turns.abandonedCount)"])
         }
-        let now = Moment(instant: instant, wall: context.clocks.wall())
+        let now = Now(instant: instant, wall: context.clocks.wall())
         let isOverBudget = siloBytes > partition.limits.maximumSiloStateBytes
         let findings = partition.look(at: now, isOverBudget: isOverBudget)
         findings.answers.give()

@@ -62,7 +62,7 @@ actor PartitionRuntime: SiloActor {
     }
 
     /// The present, by the silo's clocks.
-    var now: Moment { Moment(instant: context.clocks.monotonic(), wall: context.clocks.wall()) }
+    var now: Now { Now(instant: context.clocks.monotonic(), wall: context.clocks.wall()) }
 
     /// Where the partition stands.
     var lifecycleState: PartitionLifecycle.State { partition.lifecycle.state }

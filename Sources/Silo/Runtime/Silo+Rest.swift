@@ -15,7 +15,7 @@ extension Silo {
 
     /// When the next timer of a grain is due.
     package var nextTimer: Timestamp? {
-        runtimes.compactMap { runtime in runtime.assumeIsolated { $0.partition.state.timers.nextDue } }.min()
+        runtimes.compactMap { runtime in runtime.assumeIsolated { $0.partition.state.nextDue } }.min()
     }
 
     /// Looks at what is due, because the clock was moved.
@@ -35,8 +35,8 @@ extension PartitionRuntime {
 }
 
 extension Partition {
-    fileprivate mutating func isAtRest(at now: Moment) -> Bool {
+    fileprivate mutating func isAtRest(at now: Now) -> Bool {
         isServing && !isRunning && mailbox.isEmpty && events.isEmpty && pending.isEmpty
-            && state.timers.nextDue.map { $0 > state.time(at: now) } ?? true
+            && state.nextDue.map { $0 > state.time(at: now) } ?? true
     }
 }

@@ -291,7 +291,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
                 partition: 0, partitioner: partitioner, nodeID: configuration.nodeID,
                 limits: configuration.limits, codec: codec),
             generation: configuration.generation, transactionalID: configuration.transactionalID,
-            retries: configuration.retries, succession: succession,
+            succession: succession,
             calls: SiloCalls(silo: self), lease: lease,
             metrics: SiloMetrics(), clocks: configuration.clocks, time: time,
             tombstoneRetention: tombstoneRetention,

@@ -44,7 +44,6 @@ package struct SiloConfiguration: Sendable {
     /// How long a silo that leaves waits for others to take its partitions over. Default: 6 s.
     package var handOverTime = Duration.seconds(6)
     package var limits = GrainLimits()
-    package var retries = TurnRetries()
     package var clocks = Clocks.system
     /// How late deadlines, timers and the lease may be looked at; heartbeats and the placement five times as late.
     /// Default: 20 ms.

@@ -30,6 +30,11 @@ package actor TransactionLane: SiloActor {
         case ended
     }
 
+    private struct QueuedCommit {
+        var batch: TransactionBatch
+        var outcome: OneShot<Result<Void, EventLogError>>
+    }
+
     package let executor: any SerialExecutor
     private let makeProducer: @Sendable () async throws(EventLogError) -> any TransactionSink
     private let clocks: Clocks
@@ -42,7 +47,7 @@ package actor TransactionLane: SiloActor {
     /// The number of the present epoch, or of the last.
     private var epoch = 0
     private var isSuperseded = false
-    private var queue = CommitQueue()
+    private var queue: [QueuedCommit] = []
     private var spread: TaskSpread?
     private var onEnd: @Sendable (EventLogError) -> Void = { _ in }
     private var onRefusal: @Sendable (EventLogError) -> Void = { _ in }
@@ -92,7 +97,10 @@ package actor TransactionLane: SiloActor {
         while true {
             switch phase {
             case .ended: return
-            case .open(let producer, _) where !queue.isEmpty: await commit(queue.takeNext(), producer)
+            case .open(let producer, _) where !queue.isEmpty:
+                let next = Array(queue.prefix(TransactionBatch.countThatFits(queue.lazy.map(\.batch))))
+                queue.removeFirst(next.count)
+                await commit(next, producer)
             case .open, .closed, .opening: await work.waitThroughCancellation()
             }
         }
@@ -105,7 +113,7 @@ package actor TransactionLane: SiloActor {
         // They hold the silo's partitions, which hold the lane.
         onEnd = { _ in }
         onRefusal = { _ in }
-        for commit in queue.takeAll() { commit.outcome.resolve(.failure(.closed("the silo ends"))) }
+        for commit in exchange(&queue, with: []) { commit.outcome.resolve(.failure(.closed("the silo ends"))) }
         work.notify()
         if case .open(let producer, _) = last { await producer.close() }
     }
@@ -181,7 +189,7 @@ package actor TransactionLane: SiloActor {
             level: error.level(.error),
             "the silo's transactional producer has ended: all partitions are taken over anew",
             metadata: ["error": "\(error)"])
-        for commit in queue.takeAll() { commit.outcome.resolve(.failure(TransactionLane.epochIsOver)) }
+        for commit in exchange(&queue, with: []) { commit.outcome.resolve(.failure(TransactionLane.epochIsOver)) }
         await producer.close()
     }
 
@@ -194,7 +202,7 @@ package actor TransactionLane: SiloActor {
     fileprivate func commit(_ batch: TransactionBatch, epoch: Int) async throws(EventLogError) {
         guard case .open = phase, self.epoch == epoch else { throw TransactionLane.epochIsOver }
         let outcome = OneShot<Result<Void, EventLogError>>()
-        queue.add(QueuedCommit(batch: batch, outcome: outcome))
+        queue.append(QueuedCommit(batch: batch, outcome: outcome))
         work.notify()
         // Not given up when the task is cancelled: the transaction may be under way, and its outcome counts.
         try await outcome.value().get()
@@ -220,7 +228,7 @@ package actor TransactionLane: SiloActor {
 
     /// Commits one transaction and answers its batches if it succeeds.
     private func attempt(_ commits: [QueuedCommit], _ producer: any TransactionSink) async -> EventLogError? {
-        var transaction = CommitQueue.merged(commits)
+        var transaction = TransactionBatch.merged(commits.map(\.batch))
         spread?.place(&transaction.records)
         do throws(EventLogError) {
             try await producer.commit(transaction)

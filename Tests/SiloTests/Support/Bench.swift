@@ -65,7 +65,7 @@ final class PartitionBench: Sendable {
             origin: BatchOrigin(
                 partition: partition, partitioner: partitioner, nodeID: nodeID, limits: limits,
                 codec: codec),
-            generation: generation, transactionalID: nodeID, retries: TurnRetries(),
+            generation: generation, transactionalID: nodeID,
             succession: succession ?? log.fencingSuccession, calls: calls,
             lease: lease ?? ServingLease(clocks: clock.clocks),
             metrics: SiloMetrics(),

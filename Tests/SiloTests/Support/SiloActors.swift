@@ -1,5 +1,6 @@
 import Dispatch
 import OrchestraEventLog
+import OrchestraTesting
 
 @testable import OrchestraSilo
 
@@ -49,4 +50,11 @@ extension TimeKeeper {
 
 extension ServingLease {
     init(clocks: Clocks) { self.init(clocks: clocks, time: TimeKeeper()) }
+}
+
+extension TypedKind {
+    init(_ grain: G.Type) throws {
+        try self.init(
+            grain, codec: MemoryCodec(), limits: GrainLimits(), workflows: WorkflowCatalog([], retention: .seconds(1)))
+    }
 }

@@ -49,7 +49,8 @@ package final class FlowRun: TaskExecutor, @unchecked Sendable {
         case busy(step: String?)
     }
 
-    private struct Gate {
+    /// What the function's thread shares with turns.
+    private struct Shared {
         var news: Deque<StepNews> = []
         /// Code that other threads want to run here: the function has waited for something that is no step.
         var strangers: [UnownedJob] = []
@@ -89,7 +90,7 @@ package final class FlowRun: TaskExecutor, @unchecked Sendable {
     let environment: FlowEnvironment
     /// `nil`: the function runs on the thread of whoever waits for it.
     private let threads: FlowThreads?
-    private let gate = Mutex(Gate())
+    private let shared = Mutex(Shared())
 
     // What follows is touched only by the thread that drains; there is one at a time.
     private var begin: ((FlowRun) -> Task<Void, Never>)?
@@ -190,68 +191,68 @@ package final class FlowRun: TaskExecutor, @unchecked Sendable {
     ///   - bytes: how much their inputs may take; the last one may exceed it.
     func settle(limit: Int, bytes: Int) async -> Progress {
         if threads == nil {
-            if gate.withLock({ $0.isScheduled }) { drain() }
+            if shared.withLock({ $0.isScheduled }) { drain() }
         } else {
             await withCheckedContinuation { continuation in
-                let isDone = gate.withLock { gate in
-                    guard gate.isScheduled, !gate.isLate else { return true }
-                    gate.waiter = continuation
+                let isDone = shared.withLock { shared in
+                    guard shared.isScheduled, !shared.isLate else { return true }
+                    shared.waiter = continuation
                     return false
                 }
                 if isDone { continuation.resume() }
             }
         }
-        return gate.withLock { gate in
+        return shared.withLock { shared in
             var taken: [Asked] = []
             var size = 0
-            while taken.count < limit, size < bytes, var asked = gate.asked.popFirst() {
+            while taken.count < limit, size < bytes, var asked = shared.asked.popFirst() {
                 size += asked.request.input?.utf8.count ?? 0
-                asked.isCancelled = gate.cancelled.remove(asked.request.name) != nil || asked.isCancelled
+                asked.isCancelled = shared.cancelled.remove(asked.request.name) != nil || asked.isCancelled
                 taken.append(asked)
             }
             // Not whether it is scheduled: a thread that it must not wait for may have woken it since. One that is given thousands of
             // results takes its time, too, but holds nothing.
-            let isHeld = gate.hasThread && gate.newsAt + FlowThreads.patience / 2 <= .now
-            let standing = gate.isLate ? Standing.busy(step: isHeld ? gate.lastStep : nil) : gate.standing
+            let isHeld = shared.hasThread && shared.newsAt + FlowThreads.patience / 2 <= .now
+            let standing = shared.isLate ? Standing.busy(step: isHeld ? shared.lastStep : nil) : shared.standing
             var progress = Progress(
-                asked: taken, hasMore: !gate.asked.isEmpty, cancelled: [], standing: standing,
-                hasThread: gate.hasThread, note: gate.note)
-            if !progress.hasMore { swap(&progress.cancelled, &gate.cancelled) }
+                asked: taken, hasMore: !shared.asked.isEmpty, cancelled: [], standing: standing,
+                hasThread: shared.hasThread, note: shared.note)
+            if !progress.hasMore { swap(&progress.cancelled, &shared.cancelled) }
             return progress
         }
     }
 
     /// Takes steps back that the turn has no room for.
-    func giveBack(_ asked: ArraySlice<Asked>) { gate.withLock { $0.asked.prepend(contentsOf: asked) } }
+    func giveBack(_ asked: ArraySlice<Asked>) { shared.withLock { $0.asked.prepend(contentsOf: asked) } }
 
     /// Ends the function; what it still does is void.
     func giveUp() {
-        if case .ended = gate.withLock({ $0.standing }) { return }
+        if case .ended = shared.withLock({ $0.standing }) { return }
         guard schedule({ $0.isGivenUp = true }) else { return }
         if let threads { threads.add(self) } else { drain() }
     }
 
     /// The function has held its thread for too long, or waited too long for one.
     func takesLong(hasThread: Bool) {
-        let waiter = gate.withLock { gate in
-            (gate.isLate, gate.hasThread) = (gate.isScheduled, hasThread)
-            defer { gate.waiter = nil }
-            return gate.waiter
+        let waiter = shared.withLock { shared in
+            (shared.isLate, shared.hasThread) = (shared.isScheduled, hasThread)
+            defer { shared.waiter = nil }
+            return shared.waiter
         }
         waiter?.resume()
     }
 
     /// - Returns: whether nobody runs it yet.
-    private func schedule(_ change: (inout Gate) -> Void) -> Bool {
-        gate.withLock { gate in
-            change(&gate)
-            defer { gate.isScheduled = true }
-            return !gate.isScheduled
+    private func schedule(_ change: (inout Shared) -> Void) -> Bool {
+        shared.withLock { shared in
+            change(&shared)
+            defer { shared.isScheduled = true }
+            return !shared.isScheduled
         }
     }
 
     /// Whether it was given something a moment ago: one that learns much takes its time, and holds nothing.
-    var isLearning: Bool { gate.withLock { $0.newsAt + FlowThreads.patience > .now } }
+    var isLearning: Bool { shared.withLock { $0.newsAt + FlowThreads.patience > .now } }
 
     // MARK: Executor
 
@@ -311,19 +312,19 @@ package final class FlowRun: TaskExecutor, @unchecked Sendable {
     }
 
     private func takeNews() -> StepNews? {
-        gate.withLock { gate in
-            guard let next = gate.news.popFirst() else { return nil }
-            (gate.newsAt, gate.lastStep) = (.now, lastStep)
+        shared.withLock { shared in
+            guard let next = shared.news.popFirst() else { return nil }
+            (shared.newsAt, shared.lastStep) = (.now, lastStep)
             return next
         }
     }
 
     private func hand(over fresh: [Asked]) {
         guard !fresh.isEmpty || !cancelled.isEmpty else { return }
-        gate.withLock { gate in
-            gate.asked.append(contentsOf: fresh)
-            gate.cancelled.formUnion(cancelled)
-            gate.lastStep = lastStep
+        shared.withLock { shared in
+            shared.asked.append(contentsOf: fresh)
+            shared.cancelled.formUnion(cancelled)
+            shared.lastStep = lastStep
         }
         cancelled = []
     }
@@ -332,7 +333,7 @@ package final class FlowRun: TaskExecutor, @unchecked Sendable {
     private func rest() -> Bool {
         if !isVoid, !isOver, let result {
             (task, isOver) = (nil, true)
-            gate.withLock { $0.standing = .ended(result) }
+            shared.withLock { $0.standing = .ended(result) }
         }
         let isActive = !isVoid && !isOver
         let waitsForNothing = waiting.isEmpty
@@ -340,16 +341,16 @@ package final class FlowRun: TaskExecutor, @unchecked Sendable {
             case leave(CheckedContinuation<Void, Never>?)
             case run([UnownedJob], isGivenUp: Bool, isForeign: Bool)
         }
-        let next = gate.withLock { gate -> Next in
-            defer { gate.strangers = [] }
-            let isGivenUp = isActive && gate.isGivenUp
-            let isForeign = isActive && (waitsForNothing || !gate.strangers.isEmpty)
-            guard isGivenUp || isForeign || !gate.strangers.isEmpty || isActive && !gate.news.isEmpty else {
-                (gate.isScheduled, gate.isLate) = (false, false)
-                defer { gate.waiter = nil }
-                return .leave(gate.waiter)
+        let next = shared.withLock { shared -> Next in
+            defer { shared.strangers = [] }
+            let isGivenUp = isActive && shared.isGivenUp
+            let isForeign = isActive && (waitsForNothing || !shared.strangers.isEmpty)
+            guard isGivenUp || isForeign || !shared.strangers.isEmpty || isActive && !shared.news.isEmpty else {
+                (shared.isScheduled, shared.isLate) = (false, false)
+                defer { shared.waiter = nil }
+                return .leave(shared.waiter)
             }
-            return .run(gate.strangers, isGivenUp: isGivenUp, isForeign: isForeign)
+            return .run(shared.strangers, isGivenUp: isGivenUp, isForeign: isForeign)
         }
         switch next {
         case .leave(let waiter):
@@ -446,8 +447,8 @@ package final class FlowRun: TaskExecutor, @unchecked Sendable {
     private func stop(_ standing: Standing, cancels: Bool = true) {
         (isVoid, refusals) = (true, 0)
         (asked, cancelled, recorded) = ([], [], [:])
-        gate.withLock { gate in
-            (gate.standing, gate.news, gate.asked, gate.cancelled) = (standing, [], [], [])
+        shared.withLock { shared in
+            (shared.standing, shared.news, shared.asked, shared.cancelled) = (standing, [], [], [])
         }
         wakeAll(GivenUp())
         if cancels { task?.cancel() }
@@ -456,7 +457,7 @@ package final class FlowRun: TaskExecutor, @unchecked Sendable {
     // MARK: For the function
 
     /// Leaves a note for people.
-    func note(_ text: String) { if isHere, !isVoid { gate.withLock { $0.note = text } } }
+    func note(_ text: String) { if isHere, !isVoid { shared.withLock { $0.note = text } } }
 
     /// Asks for a step and waits for what comes of it.
     @concurrent func step(_ step: Asked) async throws -> StepNews {

@@ -1,0 +1,123 @@
+import OrchestraAvro
+package import OrchestraCore
+package import OrchestraEventLog
+import OrchestraPlacement
+import OrchestraRecords
+
+/// Turns consumed records into turn inputs, and sorts out those that cannot become any.
+extension GrainCatalog {
+    /// - Returns: `nil` if the writer's schema must be fetched first.
+    package func knownFate(of record: ConsumedRecord, at origin: BatchOrigin) -> PreparedBatch.Fate? {
+        decide(record, origin) { topic, value in
+            if topic == Topics.commands {
+                return try origin.codec.decodeIfKnown(GrainCommandRecord.self, from: value)
+            }
+            return try subscribers[topic]?.first?.streams[topic]?.decodeIfKnown(value, origin.codec)
+        }
+    }
+
+    /// Of a record whose writer's schema is not known yet.
+    ///
+    /// - Throws: ``OrchestraError`` with `unavailable` when the registry cannot be reached: wait and try again.
+    package func fate(of record: ConsumedRecord, at origin: BatchOrigin) async throws(OrchestraError)
+        -> PreparedBatch.Fate
+    {
+        let value = record.value ?? []
+        let topic = record.topicPartition.topic
+        let event: (any StreamRecord)?
+        do {
+            if topic == Topics.commands {
+                event = try await origin.codec.decode(GrainCommandRecord.self, from: value)
+            } else {
+                event = try await subscribers[topic]?.first?.streams[topic]?.decode(value, origin.codec)
+            }
+        } catch let error as AvroError where error.isRetriable {
+            throw error.orchestraError
+        } catch {
+            return GrainCatalog.undecodable(error)
+        }
+        return decide(record, origin) { _, _ in event }
+            ?? .deadLetter(code: "undecodable", reason: "no stream has its schema")
+    }
+
+    private func decide(
+        _ record: ConsumedRecord, _ origin: BatchOrigin, decode: (String, Bytes) throws -> (any StreamRecord)?
+    ) -> PreparedBatch.Fate? {
+        let topic = record.topicPartition.topic
+        guard let keyBytes = record.key else {
+            return .deadLetter(code: "nullKey", reason: "the record has no key, so it belongs to no grain")
+        }
+        guard !keyBytes.isEmpty else {
+            return .deadLetter(code: "emptyKey", reason: "the record's key is empty")
+        }
+        guard let key = String(utf8: keyBytes), GrainID.isKey(key) else {
+            let reason =
+                "a key of \(keyBytes.count) bytes is no grain key: it is not UTF-8, has a NUL, or is longer "
+                + "than \(GrainID.maximumKeyLength) bytes"
+            return .deadLetter(code: "invalidKey", reason: reason)
+        }
+        let home = origin.partitioner.partition(forKey: keyBytes)
+        guard home == origin.partition else { return .republish(partition: home) }
+        guard let value = record.value else {
+            return .deadLetter(code: "nullValue", reason: "the record has no value")
+        }
+        do {
+            guard let event = try decode(topic, value) else { return nil }
+            return try turns(for: event, key: key, record)
+        } catch {
+            return GrainCatalog.undecodable(error)
+        }
+    }
+
+    private func turns(for event: any StreamRecord, key: String, _ record: ConsumedRecord) throws -> PreparedBatch.Fate
+    {
+        if let command = event as? GrainCommandRecord { return try turn(for: command, key: key, record) }
+        let topic = record.topicPartition.topic
+        let traceParent = record.headers.last { $0.name == "traceparent" }?.value.flatMap(String.init(utf8:))
+        return .turns(
+            try subscribers[topic, default: []].map { kind in
+                TurnInput(
+                    source: .record(record), grain: try GrainID(type: kind.type, key: key),
+                    handler: .event(topic: topic), payload: .event(event), traceParent: traceParent)
+            })
+    }
+
+    private func turn(for command: GrainCommandRecord, key: String, _ record: ConsumedRecord) throws
+        -> PreparedBatch.Fate
+    {
+        guard command.grainKey == key else {
+            let reason = "a command for \"\(command.grainKey)\" is keyed \"\(key)\""
+            return .deadLetter(code: "invalidKey", reason: reason)
+        }
+        let type = try GrainType(command.grainType)
+        let address = ReplyAddress(command)
+        guard let kind = kinds[type] else {
+            let what = volatileKinds[type] == nil ? "unknown" : "volatile, which cannot be told,"
+            let reason = "\(command.sentBy) sent \(command.method) to \(what) grain type \"\(type)\""
+            guard let address else { return .deadLetter(code: "unimplemented", reason: reason) }
+            return .failure(
+                try address.failure(
+                    OrchestraError(.unimplemented, reason), from: GrainID(type: type, key: key),
+                    at: command.sentAt, traceParent: command.traceParent))
+        }
+        let (handler, payload): (HandlerName, TurnPayload) =
+            switch command.kind {
+            case .command:
+                (
+                    kind.hasQuery(command.method) ? .query(command.method) : .command(command.method),
+                    .command(command.payload)
+                )
+            case .reply, .failure: (.reply(command.method), .reply(try ToldAnswer(command)))
+            }
+        return .turns([
+            TurnInput(
+                source: .record(record), grain: try GrainID(type: type, key: key), handler: handler, payload: payload,
+                traceParent: command.traceParent, replyAddress: address)
+        ])
+    }
+
+    private static func undecodable(_ error: any Error) -> PreparedBatch.Fate {
+        let code = (error as? AvroError).map { $0.code.rawValue } ?? "undecodable"
+        return .deadLetter(code: code, reason: "\(error)")
+    }
+}
