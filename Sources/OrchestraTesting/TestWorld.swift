@@ -58,7 +58,7 @@ final class TestWorld: GrainCallHandler {
         var configuration = SiloConfiguration(
             nodeID: "silo", generation: generation,
             kafka: KafkaConfiguration(bootstrapServers: "memory:0", clientID: "silo"))
-        configuration.endedGeneration = generation - 1
+        configuration.endedGenerations = Array(1..<generation)
         configuration.partitionCount = 1
         configuration.standbys = 0
         configuration.tick = .milliseconds(1)

@@ -223,4 +223,18 @@ import Testing
         #expect(error?.message.contains("add Publishes(...)") == true, "\(error as Any)")
         #expect(error?.message.contains("one of its grains") == true, "\(error as Any)")
     }
+
+    struct Ponder: Workflow {
+        func run(_ flow: Flow) async throws -> String {
+            let end = ContinuousClock.now + .milliseconds(250)
+            while .now < end {}
+            return try await flow.ask("summarizer", "Slow machines make slow functions.", step: "ask")
+        }
+    }
+
+    /// A test's cluster replays functions all the time, but not one that is still running.
+    @Test func aFunctionThatTakesLongComesToItsEnd() async throws {
+        let cluster = try await TestCluster(workflows: [Ponder.self])
+        #expect(try await !cluster.client.start(Ponder()).result().isEmpty)
+    }
 }

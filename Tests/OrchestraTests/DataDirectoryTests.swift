@@ -66,12 +66,13 @@ import Testing
         try directory.make(directory.nodeDirectory)
         do {
             let first = try #require(directory.lock(silo: "silo-1", generation: 1))
-            #expect(first.endedGeneration == nil)
+            #expect(first.ended == [])
             #expect(directory.lock(silo: "silo-1", generation: 2) == nil, "the first one lives")
             extendLifetime(first)
         }
-        #expect(directory.lock(silo: "silo-1", generation: 3)?.endedGeneration == 1, "the second one may live")
-        #expect(directory.lock(silo: "silo-2", generation: 4)?.endedGeneration == nil)
+        #expect(directory.lock(silo: "silo-1", generation: 3)?.ended == [1], "the second one may live")
+        #expect(directory.lock(silo: "silo-1", generation: 4)?.ended == [3, 1])
+        #expect(directory.lock(silo: "silo-2", generation: 4)?.ended == [])
     }
 
     @Test func generationsGrowAlsoWhenTheClockGoesBack() throws {

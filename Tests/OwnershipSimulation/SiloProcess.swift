@@ -35,7 +35,7 @@ final class SiloProcess: @unchecked Sendable {
         (self.name, self.generation, self.host) = (name, generation, host)
         var configuration = SiloConfiguration(
             nodeID: name, generation: generation, kafka: KafkaConfiguration(bootstrapServers: "model", clientID: name))
-        configuration.endedGeneration = endedGeneration
+        configuration.endedGenerations = endedGeneration.map { [$0] } ?? []
         configuration.partitionCount = settings.partitionCount
         configuration.standbys = settings.standbys
         configuration.workflows = []

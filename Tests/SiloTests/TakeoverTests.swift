@@ -71,7 +71,7 @@ import Testing
     ) -> (SiloSuccession, Heartbeats) {
         let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         var configuration = SiloConfiguration(nodeID: "silo-1", generation: 1_000)
-        configuration.endedGeneration = 999
+        configuration.endedGenerations = [999]
         let heartbeats = Heartbeats(
             configuration, sink: log.makeProducer("silo-1"),
             open: { () async throws(EventLogError) in

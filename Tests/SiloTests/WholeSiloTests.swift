@@ -80,6 +80,21 @@ import Testing
         }
     }
 
+    /// Without that claim a third silo would not know whose lease to wait for.
+    @Test func aSiloThatEndsWhileItWaitsLeavesItsPredecessorsClaim() async throws {
+        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let claim = PartitionClaim(
+            silo: "silo-1", generation: 1, transactionalId: "orchestra.silo.silo-1",
+            claimedAt: Timestamp(millisecondsSinceEpoch: 0))
+        let key = ChangelogKey.claim(silo: "silo-1").bytes
+        log.append(ProducerRecord(topic: Topics.state, partition: 0, key: key, value: try codec.encode(claim)))
+        let silo = try Silo.inMemory(log, codec: codec, generation: 2)
+        try await silo.serve {
+            try await eventually("it waits") { await silo.partitionReports.first?.state == "joining" }
+        }
+        #expect(log.records(Topics.state).count == 1)
+    }
+
     /// Views overtake each other on their way to a silo, also while it starts.
     @Test func anOlderViewIsPassedOverBeforeThereArePartitions() async throws {
         let silo = try Silo.inMemory(MemoryLog(), network: NoNetwork())

@@ -208,7 +208,7 @@ import Testing
         let secret = "the secret of the members"
         let (a, b) = (try TestNode("a", secret: secret, limits: limits), try TestNode("b", secret: secret))
         let late = try TestNode("late", secret: secret)
-        let crowd = 10_000
+        let (crowd, start) = (10_000, ContinuousClock.now)
         try await withNodes([a, b, late]) {
             b.send("before", to: a)
             try await eventually("b is there") { a.connected == ["b"] }
@@ -235,7 +235,9 @@ import Testing
             try await eventually("the crowd is evicted") {
                 a.network.acceptedCounters.evicted >= crowd - limits.maximumStrangers - 100
             }
-            #expect(a.log.count("refused or closed a connection") == 1, "one line a minute: \(a.log.all)")
+            let lines = a.log.count("refused or closed a connection")
+            let minutes = Int(start.duration(to: .now) / .seconds(60))
+            #expect((1...minutes + 1).contains(lines), "one line a minute: \(a.log.all)")
         }
     }
 }

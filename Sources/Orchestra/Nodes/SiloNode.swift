@@ -24,7 +24,7 @@ extension Node {
         var configuration = SiloConfiguration(
             nodeID: context.nodeID, generation: generation, kafka: context.kafka)
         let held = context.directory.lock(silo: context.nodeID, generation: generation)
-        configuration.endedGeneration = held?.endedGeneration
+        configuration.endedGenerations = held?.ended ?? []
         configuration.partitionCount = Int32(context.configuration[ConfigurationKeys.siloPartitions])
         configuration.replicationFactor = Int16(context.configuration[ConfigurationKeys.topicReplication])
         configuration.workflowRetention = context.configuration[ConfigurationKeys.workflowRetention]

@@ -59,17 +59,17 @@ struct DataDirectory: Sendable {
 
     /// Takes the lock of a silo, and writes its generation into it. So the next process that gets it knows that this one has ended.
     ///
-    /// - Returns: the lock, and the generation that had it before; `nil` while another process has it, or where there are no locks.
-    func lock(silo: String, generation: Int64) -> (lock: DataDirectoryLock, endedGeneration: Int64?)? {
+    /// - Returns: the lock, and the last generations that had it before; `nil` while another process has it, or where there are no locks.
+    func lock(silo: String, generation: Int64) -> (lock: DataDirectoryLock, ended: [Int64])? {
         let file = open("\(nodeDirectory)/\(silo).lock", O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
         guard file >= 0 else { return nil }
         let lock = DataDirectoryLock(file: file)
         guard flock(file, LOCK_EX | LOCK_NB) == 0 else { return nil }
-        var (ended, own) = (Int64(0), generation)
-        let size = MemoryLayout<Int64>.size
-        let wasHeld = pread(file, &ended, size, 0) == size
-        guard pwrite(file, &own, size, 0) == size else { return nil }
-        return (lock, wasHeld ? ended : nil)
+        // More than one: a process may end before it has claimed all that its predecessor had.
+        var slots = [Int64](repeating: 0, count: 32)
+        let size = slots.count * MemoryLayout<Int64>.size
+        guard pread(file, &slots, size, 0) >= 0, pwrite(file, [generation] + slots, size, 0) == size else { return nil }
+        return (lock, slots.filter { $0 != 0 })
     }
 
     /// Tries for a moment: `run` and its like look at the lock by taking it.

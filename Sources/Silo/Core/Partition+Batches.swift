@@ -150,7 +150,7 @@ extension Partition {
         }
 
         /// Decoding may have waited for the registry: turns shall not begin in the past.
-        package mutating func advance(to wall: Timestamp) { now = max(now, wall) }
+        mutating func advance(to wall: Timestamp) { now = max(now, wall) }
 
         /// What comes out of a batch before its turns: where the partition stands after it.
         package func output(of batch: Batch) -> BatchOutput {

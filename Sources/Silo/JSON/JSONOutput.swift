@@ -162,7 +162,7 @@ final class JSONOutput {
             while true {
                 let end = firstSpecialByte(in: string, from: start)
                 append(UnsafeBufferPointer(rebasing: string[start..<end]))
-                guard end < string.count else { break }
+                guard end < string.count, !isOdd else { break }
                 appendEscape(of: string[end])
                 start = end + 1
             }

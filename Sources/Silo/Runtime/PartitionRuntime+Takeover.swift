@@ -104,6 +104,7 @@ extension PartitionRuntime {
 
     func writeClaim() async -> PartitionLifecycle.Event {
         guard let producer else { return .failed(.closed("no producer")) }
+        hasClaimed = true
         let (position, deaths) = (partition.position, partition.countDeaths(context.succession))
         let claim = PartitionClaim(
             silo: context.origin.nodeID, generation: context.generation, transactionalId: context.transactionalID,

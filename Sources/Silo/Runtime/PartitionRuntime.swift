@@ -27,6 +27,8 @@ actor PartitionRuntime: SiloActor {
     var changelog: ChangelogReader?
     /// Commits, once joined.
     var producer: (any TransactionSink)?
+    /// Whether it has been given a claim to commit. Until then the claim of this silo's name may be another process's, and must stay.
+    var hasClaimed = false
     /// There is something for the loop to do.
     let work = Bell()
     /// There is room for what the intake delivers.
@@ -184,6 +186,7 @@ actor PartitionRuntime: SiloActor {
 
     /// Leaves the producer and the changelog, and forgets what was read.
     private func letGo() async {
+        hasClaimed = false
         var state = partition.forget()
         await state.dropAside()
         await changelog.take()?.close()
@@ -204,7 +207,7 @@ actor PartitionRuntime: SiloActor {
 
     private func close(_ error: OrchestraError?) async {
         partition.close(error).give()
-        if error == nil, let producer { await deleteClaim(producer) }
+        if error == nil, hasClaimed, let producer { await deleteClaim(producer) }
         await letGo()
         if let error {
             logger.critical("the partition has stopped and needs attention", metadata: ["error": "\(error)"])

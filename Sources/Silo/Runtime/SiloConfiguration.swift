@@ -7,8 +7,8 @@ package struct SiloConfiguration: Sendable {
     package var nodeID: String
     /// Tells a restarted node from its predecessor; grows with each start.
     package var generation: Int64
-    /// A predecessor whose process has certainly ended: its lease is not waited for. Default: none.
-    package var endedGeneration: Int64?
+    /// Predecessors whose processes have certainly ended: their leases are not waited for. Default: none.
+    package var endedGenerations: [Int64] = []
     package var kafka: KafkaConfiguration
     /// How many partitions every topic has. Default: 16.
     package var partitionCount: Int32 = 16

@@ -14,7 +14,7 @@ actor SiloSuccession: Succession, SiloActor {
     let executor: any SerialExecutor
     private let silo: String
     private let generation: Int64
-    private let endedGeneration: Int64?
+    private let endedGenerations: [Int64]
     private let lane: TransactionLane
     private let heartbeats: Heartbeats
     private let network: (any SiloNetwork)?
@@ -49,7 +49,7 @@ actor SiloSuccession: Succession, SiloActor {
         executor = configuration.executor
         silo = configuration.nodeID
         generation = configuration.generation
-        endedGeneration = configuration.endedGeneration
+        endedGenerations = configuration.endedGenerations
         self.lane = lane
         self.heartbeats = heartbeats
         self.network = network
@@ -66,7 +66,7 @@ actor SiloSuccession: Succession, SiloActor {
     }
 
     func leaseLeft(ofGeneration generation: Int64?) async -> Duration {
-        if let generation, generation == self.generation || generation == endedGeneration { return .zero }
+        if let generation, generation == self.generation || endedGenerations.contains(generation) { return .zero }
         return max(ServingLease.duration + ServingLease.margin - (await lane.epochAge), .zero)
     }
 

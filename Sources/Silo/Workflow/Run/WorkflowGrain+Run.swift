@@ -270,7 +270,8 @@ extension WorkflowGrain {
     /// The function as it stands, having learned the news; replayed if it is not at hand. `nil` if it cannot be run here, or not yet.
     private mutating func currentRun(_ news: [StepNews], _ turn: inout Turn) async throws -> FlowRun? {
         let catalog = turn.environment.workflows
-        if !catalog.alwaysReplays, let run = live?.take() {
+        // One that has not come to rest yet never would, if it began anew each time that it is looked at.
+        if let run = live?.take(), !catalog.alwaysReplays || run.isKnownToTakeLong {
             run.learn(news)
             return run
         }
