@@ -38,11 +38,12 @@ tests-built:
 	@swift build $(debug) --product orchestraPackageTests
 	@swift build $(debug) --product orchestra
 
-# Beside our own tests, which wait most of the time, and behind them. The last package is one that `orchestra new` writes.
+# Beside our own tests, which wait most of the time, and behind them: not by `nice`, which the compilers that root starts do not keep.
+# The last package is one that `orchestra new` writes.
 examples-built: tests-built
-	@nice swift build $(examples) --build-tests
+	@chrt --idle 0 swift build $(examples) --build-tests
 	@rm -rf .build/new && mkdir .build/new && cd .build/new && ../debug/orchestra new Shop >/dev/null
-	@nice swift build --package-path .build/new/Shop --scratch-path .build $(debug) --build-tests
+	@chrt --idle 0 swift build --package-path .build/new/Shop --scratch-path .build $(debug) --build-tests
 
 own-tests: tests-built
 	@scripts/reference --check

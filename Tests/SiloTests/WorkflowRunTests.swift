@@ -541,7 +541,10 @@ final class FlowDesk: Sendable {
     }
 
     func until(id: String = "w", _ condition: (Standing) throws -> Bool) async throws {
-        try await eventually("the workflow stands as expected") { try standing(id: id).map(condition) ?? false }
+        try await eventually("the workflow stands as expected") {
+            // What has been read before the service is away for a moment when the restore is finished.
+            try bench.lifecycleState == .serving && standing(id: id).map(condition) ?? false
+        }
     }
 
     /// Has agents answer until the workflow stands as expected.

@@ -155,6 +155,7 @@ final class JSONOutput {
     }
 
     func append(_ string: String) {
+        guard string.utf8.count <= JSONCoder.maximumLength else { return noteOddity() }
         var string = string
         string.withUTF8 { string in
             append(UInt8(ascii: "\""))
@@ -162,7 +163,7 @@ final class JSONOutput {
             while true {
                 let end = firstSpecialByte(in: string, from: start)
                 append(UnsafeBufferPointer(rebasing: string[start..<end]))
-                guard end < string.count, !isOdd else { break }
+                guard end < string.count else { break }
                 appendEscape(of: string[end])
                 start = end + 1
             }
