@@ -1,5 +1,5 @@
 # make up      sets up what is missing, builds, starts a whole local cluster; Ctrl-C stops it
-# make test    sets up what is missing, builds, runs the unit and integration tests and a small cluster; some ten minutes
+# make test    sets up what is missing, builds, runs the unit and integration tests and a small cluster; ten minutes or more
 # make certify what takes longer: fuzzers, simulations, foreign clients, chaos, all tests of clusters
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c

@@ -141,7 +141,7 @@ let package = Package(
             [
                 "OrchestraAgents", "OrchestraAvro", "OrchestraDigest", "OrchestraEventLog", "OrchestraCore",
                 "OrchestraPage", "OrchestraRecords", "OrchestraSilo", "OrchestraTLS", "OrchestraTransport", deque,
-                hummingbird, lifecycle, logging, metrics, nio, nioHTTP1, nioPosix,
+                hummingbird, lifecycle, logging, metrics, nio, nioHTTP1,
             ]),
         library("OrchestraClient", ["OrchestraCore", "OrchestraSilo", "OrchestraTransport", logging]),
         library(

@@ -108,7 +108,6 @@ package final class Gateway: Service {
         api.add(to: &routes)
         var ofPort = HTTPPort.Limits(maximumConnections: limits.maximumConnections, idleTimeout: limits.idleTimeout)
         (ofPort.maximumBodySize, ofPort.bodyTimeout) = (limits.maximumBodySize, limits.bodyTimeout)
-        ofPort.staysOnLoop = true
         port = HTTPPort(
             host: configuration.host, port: configuration.port, limits: ofPort, routes: routes,
             browsers: configuration.browsers, tls: configuration.tls, isMeasured: true, logger: logger

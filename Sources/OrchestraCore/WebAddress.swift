@@ -13,20 +13,16 @@ package struct WebAddress: Sendable, Hashable {
 
     /// Without the port, and without the brackets of an IPv6 address.
     package var host: String {
-        // By bytes: every request asks.
-        let bytes = authority.utf8
-        let isBracketed = bytes.first == UInt8(ascii: "[")
-        let end = UInt8(ascii: isBracketed ? "]" : ":")
-        return String(Substring(bytes.dropFirst(isBracketed ? 1 : 0).prefix { $0 != end }))
+        if authority.hasPrefix("[") { return String(authority.dropFirst().prefix { $0 != "]" }) }
+        return String(authority.prefix { $0 != ":" })
     }
 
     /// Whether the name is none that somebody could register: an address, this machine, or a name within a network of containers.
     package var isNobodys: Bool {
-        let host = host
-        let parts = host.utf8.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
-        if host.utf8.contains(UInt8(ascii: ":")) || !host.isEmpty && parts.count == 1 { return true }
-        if parts.count == 4, parts.allSatisfy({ UInt8(Substring($0)) != nil }) { return true }
-        return [".localhost", ".svc", ".svc.cluster.local", ".internal"].contains(where: host.hasSuffix)
+        if host.contains(":") || !host.isEmpty && !host.contains(".") { return true }
+        if [".localhost", ".svc", ".svc.cluster.local", ".internal"].contains(where: host.hasSuffix) { return true }
+        let parts = host.split(separator: ".", omittingEmptySubsequences: false)
+        return parts.count == 4 && parts.allSatisfy { UInt8($0) != nil }
     }
 
     /// Why a server must not answer what a browser may have sent.

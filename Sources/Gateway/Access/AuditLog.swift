@@ -17,17 +17,14 @@ struct AuditLog: Sendable {
     func done(
         _ endpoint: Endpoint, _ request: Request, _ status: HTTPResponse.Status, at place: String? = nil,
         _ context: Routes.Context
-    ) async {
+    ) {
         guard let name = context.caller.name, request.method != .get, request.method != .head else { return }
-        // Whoever reads the log may be behind.
-        await offTheLoop {
-            logger.notice(
-                "\(endpoint.name) by \(name)",
-                metadata: [
-                    "at": "\(place ?? request.uri.path)", "status": "\(status.code)",
-                    "from": "\(context.peer)",
-                ])
-        }
+        logger.notice(
+            "\(endpoint.name) by \(name)",
+            metadata: [
+                "at": "\(place ?? request.uri.path)", "status": "\(status.code)",
+                "from": "\(context.peer)",
+            ])
     }
 
     /// At most one line a minute for each address and reason.

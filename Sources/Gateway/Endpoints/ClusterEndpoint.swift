@@ -68,7 +68,7 @@ struct ClusterEndpoint: Sendable {
                 .notFound, "notFound", "this is the place of no dead letter",
                 nextStep: "GET /v1/dead-letters lists the latest with partition and offset")
         }
-        return .json(.accepted, try await offTheLoop { try await kafka.replay(partition: partition, offset: offset) })
+        return .json(.accepted, try await kafka.replay(partition: partition, offset: offset))
     }
 
     func tellMetrics(_ request: Request, _ context: Routes.Context) throws(Problem) -> Response {

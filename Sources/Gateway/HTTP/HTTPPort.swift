@@ -2,7 +2,6 @@ import Hummingbird
 import HummingbirdCore
 package import Logging
 import NIOCore
-import NIOPosix
 import OrchestraCore
 package import OrchestraTLS
 import OrchestraTransport
@@ -23,9 +22,6 @@ package final class HTTPPort: Service {
         package var bodyTimeout = Duration.seconds(30)
         /// Whether a connection may have more than one request.
         package var keepsConnections = true
-        /// Whether requests are answered on the threads that read them, which saves four changes of threads for each. Not on a silo: its
-        /// partitions need one of those.
-        package var staysOnLoop = false
 
         package init(maximumConnections: Int, idleTimeout: Duration) {
             self.maximumConnections = maximumConnections
@@ -91,10 +87,9 @@ package final class HTTPPort: Service {
                 maxHeaderFieldSize: 16 << 10, maxHeaderListSize: 32 << 10, maxHeaderFieldCount: 100))
         let application = Application(
             responder: responder,
-            server: HTTPServerBuilder { [tls, limits] responder in
-                PortChannel(
-                    base: HTTP1Channel(responder: responder, configuration: http), tls: tls,
-                    staysOnLoop: limits.staysOnLoop)
+            server: HTTPServerBuilder { [tls] responder in
+                let channel = HTTP1Channel(responder: responder, configuration: http)
+                return tls.map { HTTPSChannel(base: channel, contexts: $0) } ?? channel
             },
             configuration: ApplicationConfiguration(
                 address: .hostname(host, port: requestedPort), backlog: 1024,
@@ -122,25 +117,16 @@ package final class HTTPPort: Service {
     }
 }
 
-/// HTTP/1.1, over TLS if there is a certificate.
-private struct PortChannel: ServerChildChannel {
-    private static let executors = Dictionary(
-        uniqueKeysWithValues: MultiThreadedEventLoopGroup.singleton.makeIterator().map {
-            (ObjectIdentifier($0), EventLoopExecutor($0, runsActors: false))
-        })
-
+/// HTTP/1.1 over TLS.
+private struct HTTPSChannel: ServerChildChannel {
     let base: HTTP1Channel
-    let tls: RenewedContexts<TLSContext>?
-    let staysOnLoop: Bool
+    let contexts: RenewedContexts<TLSContext>
 
     func setup(channel: any Channel, logger: Logger) -> EventLoopFuture<HTTP1Channel.Value> {
         channel.eventLoop.makeCompletedFuture {
-            if let tls { try channel.pipeline.syncOperations.addHandler(TLSHandler(tls.current)) }
+            try channel.pipeline.syncOperations.addHandler(TLSHandler(contexts.current))
         }.flatMap { base.setup(channel: channel, logger: logger) }
     }
 
-    func handle(value: HTTP1Channel.Value, logger: Logger) async {
-        let executor = staysOnLoop ? PortChannel.executors[ObjectIdentifier(value.channel.eventLoop)] : nil
-        await withTaskExecutorPreference(executor) { await base.handle(value: value, logger: logger) }
-    }
+    func handle(value: HTTP1Channel.Value, logger: Logger) async { await base.handle(value: value, logger: logger) }
 }

@@ -34,10 +34,7 @@ struct PortResponder: HTTPResponder {
         do {
             try browsers.check(request)
             if let preflight = browsers.preflight(request) { return preflight }
-            response =
-                if request.isSmall { try await answer(request, context) } else {
-                    try await offTheLoop { try await answer(request, context) }
-                }
+            response = try await answer(request, context)
         } catch let problem as Problem {
             response = told(problem, request, context).response(path: request.uri.path)
         } catch let error as OrchestraError {
@@ -83,16 +80,4 @@ struct PortResponder: HTTPResponder {
         problem.nextStep = "try again after a moment; the gateway's log says what is wrong"
         return problem
     }
-}
-
-extension Request {
-    /// Whether its body is read and checked in no time.
-    fileprivate var isSmall: Bool {
-        headers[.transferEncoding] == nil && headers[.contentLength].flatMap { Int($0) } ?? 0 <= 16 << 10
-    }
-}
-
-/// For what may hold its thread: a gateway answers requests on its event loops, which gossip needs, too.
-func offTheLoop<Value: Sendable>(_ work: @Sendable () async throws -> Value) async rethrows -> Value {
-    try await withTaskExecutorPreference(globalConcurrentExecutor) { try await work() }
 }

@@ -94,13 +94,13 @@ package struct Routes {
             context.isRevoked = { [caller = context.caller] in access.hasRevoked(caller) }
             do {
                 let response = try await handler(request, context)
-                await audit?.done(endpoint, request, response.status, at: response.headers[.location], context)
+                audit?.done(endpoint, request, response.status, at: response.headers[.location], context)
                 return response
             } catch {
                 let problem = error as? Problem ?? (error as? OrchestraError).map { Problem($0) }
                 let status = problem?.status ?? .internalServerError
                 // It may have had an effect all the same.
-                if status.kind == .serverError { await audit?.done(endpoint, request, status, context) }
+                if status.kind == .serverError { audit?.done(endpoint, request, status, context) }
                 throw error
             }
         }

@@ -1,12 +1,12 @@
 import DequeModule
-package import NIOCore
+import NIOCore
 import Synchronization
 
-/// Runs actors or tasks on the event loop of their connections, so that a call or request is decided on the thread that has read it.
+/// Runs actors on the event loop of a node's connections, so that a call is decided on the thread that has read it.
 ///
 /// The loop's own executor looks at no socket as long as jobs follow each other: a busy silo would not hear its probes. This one
 /// lets the sockets in between, and jobs of high priority, such as a silo's heartbeats, before the others.
-package final class EventLoopExecutor: SerialExecutor, TaskExecutor {
+final class EventLoopExecutor: SerialExecutor {
     /// How long jobs run one after the other.
     private static let stretch = TimeAmount.milliseconds(2)
     /// Long enough that the loop finds nothing due, and turns to its sockets.
@@ -19,17 +19,13 @@ package final class EventLoopExecutor: SerialExecutor, TaskExecutor {
     }
 
     private let eventLoop: any EventLoop
-    private let runsActors: Bool
     private let queue = Mutex(Queue())
     /// Counts the beginnings and ends of what may run a grain's handler on the loop: odd while it does.
     let steps = Atomic<UInt64>(0)
 
-    /// - Parameter runsActors: whether it is the executor of actors; else one that tasks prefer.
-    package init(_ eventLoop: any EventLoop, runsActors: Bool = true) {
-        (self.eventLoop, self.runsActors) = (eventLoop, runsActors)
-    }
+    init(_ eventLoop: any EventLoop) { self.eventLoop = eventLoop }
 
-    package func enqueue(_ job: consuming ExecutorJob) {
+    func enqueue(_ job: consuming ExecutorJob) {
         let isUrgent = job.priority.rawValue >= TaskPriority.high.rawValue
         let job = UnownedJob(job)
         let isScheduled = queue.withLock { queue in
@@ -39,9 +35,9 @@ package final class EventLoopExecutor: SerialExecutor, TaskExecutor {
         if !isScheduled { eventLoop.execute { self.runJobs() } }
     }
 
-    package func isIsolatingCurrentContext() -> Bool? { eventLoop.inEventLoop }
+    func isIsolatingCurrentContext() -> Bool? { eventLoop.inEventLoop }
 
-    package func checkIsolated() { eventLoop.preconditionInEventLoop() }
+    func checkIsolated() { eventLoop.preconditionInEventLoop() }
 
     /// Runs something on the loop that is noticed if it never returns.
     func watched<Value>(_ body: () -> Value) -> Value {
@@ -54,11 +50,7 @@ package final class EventLoopExecutor: SerialExecutor, TaskExecutor {
         let end = NIODeadline.now() + EventLoopExecutor.stretch
         repeat {
             guard let job = nextJob() else { return }
-            if runsActors {
-                watched { job.runSynchronously(on: asUnownedSerialExecutor()) }
-            } else {
-                job.runSynchronously(on: asUnownedTaskExecutor())
-            }
+            watched { job.runSynchronously(on: asUnownedSerialExecutor()) }
         } while .now() < end
         // Behind what the jobs have left for the loop, or the pause would be over before it has begun.
         eventLoop.execute { self.eventLoop.scheduleTask(in: EventLoopExecutor.pause) { self.runJobs() } }
