@@ -237,4 +237,10 @@ import Testing
         for number in 0..<100 { keepers.append(try JSONCoder.decode(Keeper.self, from: Bytes("[\(number)]".utf8))) }
         #expect(try keepers.map { try [Int](from: $0.decoder)[0] } == Array(0..<100))
     }
+
+    /// Debug builds leave it to Foundation.
+    @Test func aVeryLongNameIsWritten() throws {
+        let name = String(repeating: "x", count: 5_000)
+        #expect(String(decoding: try JSONCoder.encode([name: 1]), as: UTF8.self) == "{\"\(name)\":1}")
+    }
 }

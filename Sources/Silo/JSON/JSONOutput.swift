@@ -80,9 +80,9 @@ final class JSONOutput {
 
     func beginMember(_ name: String, _ depth: Int, _ serial: Int) {
         beginElement(depth, serial)
-        guard !isOdd else { return }
         let start = count + 1
         append(name)
+        guard !isOdd else { return }
         let range = start..<count - 1
         append(UInt8(ascii: ":"))
         let container = containers[depth - 1]
