@@ -70,7 +70,8 @@ import Testing
             let new = try TestNode("x", generation: 2)
             try await withNodes([old, new]) {
                 old.send("one", to: silo)
-                try await eventually("the old one is there") { silo.connected == ["x"] }
+                // Not only connected: what it has under way is lost with its connection.
+                try await eventually("the old one is there") { silo.connected == ["x"] && silo.messages == ["x: one"] }
                 new.send("two", to: silo)
                 try await eventually("the new one is there") { silo.messages == ["x: one", "x: two"] }
                 try await eventually("the old one is gone") { old.disconnected == ["silo"] }
