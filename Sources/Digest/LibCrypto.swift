@@ -14,6 +14,7 @@ struct LibCrypto: Sendable {
     nonisolated(unsafe) let sha256: OpaquePointer
 
     private init() {
+        copenssl_keep_at_exit()
         guard let context = OSSL_LIB_CTX_new(), let sha256 = EVP_MD_fetch(context, "SHA256", nil) else {
             LibCrypto.fail("offers no SHA-256")
         }

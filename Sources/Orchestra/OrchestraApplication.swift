@@ -1,6 +1,7 @@
 import Foundation
 public import OrchestraAgents
 public import OrchestraSilo
+import OrchestraTLS
 
 /// A program made of grains, workflows and agents, with Orchestra's whole command line.
 ///
@@ -42,6 +43,7 @@ extension OrchestraApplication {
     ///
     /// Exit status: 0 success, 1 failure, 2 bad configuration, 64 wrong usage.
     @concurrent public static func main() async {
+        TLSContext.prepareLibrary()
         let application = Orchestra(grains: grains, workflows: workflows, agents: agents, model: model)
         exit(await RootCommand.run(arguments: Array(CommandLine.arguments.dropFirst()), of: application))
     }

@@ -22,7 +22,7 @@ package final class TLSContext: Sendable {
     ///   - key: the path of a PEM file: the certificate's private key, not encrypted.
     ///   - trustRoots: the path of a PEM file: the certificates that sign those of peers.
     package init(_ side: Side, certificate: String, key: String, trustRoots: String) throws(TLSError) {
-        ERR_clear_error()
+        TLSContext.prepareLibrary()
         guard let pointer = SSL_CTX_new(side == .client ? TLS_client_method() : TLS_server_method()) else {
             throw .last(.library, otherwise: "no memory for TLS")
         }
@@ -39,11 +39,17 @@ package final class TLSContext: Sendable {
         try useKey(key)
     }
 
+    /// Keeps OpenSSL usable while the process exits. Call it before libcurl or librdkafka use it.
+    package static func prepareLibrary() {
+        copenssl_keep_at_exit()
+        ERR_clear_error()
+    }
+
     /// For a server whose clients are browsers and programs of all kinds: TLS 1.2 or 1.3, and nobody has to show a certificate.
     ///
     /// - Parameters: as ``init(_:certificate:key:trustRoots:)``.
     package init(publicCertificate certificate: String, key: String) throws(TLSError) {
-        ERR_clear_error()
+        TLSContext.prepareLibrary()
         guard let pointer = SSL_CTX_new(TLS_server_method()) else {
             throw .last(.library, otherwise: "no memory for TLS")
         }

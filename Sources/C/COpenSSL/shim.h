@@ -14,6 +14,9 @@
 #error "Orchestra needs OpenSSL 3.0 or newer (on Debian 12: apt-get install libssl-dev)"
 #endif
 
+// At `exit` OpenSSL would free its locks under the threads that still use it. Whoever uses it first decides.
+static inline void copenssl_keep_at_exit(void) { OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL); }
+
 // Function-like macros, which Swift cannot see.
 
 static inline int copenssl_require_tls13(SSL_CTX *context) {
