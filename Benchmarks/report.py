@@ -1,12 +1,19 @@
 """What the benchmarks share: tables, goals, programs in C, processes and what they take."""
 
 import contextlib
+import json
 import os
 import pathlib
 import subprocess
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 BUILD = ROOT / ".build/benchmarks"
+
+
+def json_lines(command):
+    """Runs a program, and gives the JSON objects among the lines that it prints."""
+    output = subprocess.run(list(map(str, command)), check=True, stdout=subprocess.PIPE, text=True).stdout
+    return [json.loads(line) for line in output.splitlines() if line.startswith("{")]
 
 
 def row(*cells):

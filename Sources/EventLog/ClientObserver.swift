@@ -1,11 +1,13 @@
 internal import Logging
 internal import OrchestraCRdKafka
-internal import Synchronization
+import OrchestraCore
 
-/// What librdkafka's callbacks reach: the logger, the metrics, and whoever waits for deliveries.
-///
-/// librdkafka calls from its own threads and from the client's thread; nothing in here calls back into it.
-final class ClientObserver: Sendable {
+internal
+    /// What librdkafka's callbacks reach: the logger, the metrics, and whoever waits for deliveries.
+    ///
+    /// librdkafka calls from its own threads and from the client's thread; nothing in here calls back into it.
+    final class ClientObserver: Sendable
+{
     /// Called for each record that was delivered, or was given up.
     typealias Delivery = @Sendable (UnsafePointer<rd_kafka_message_t>) -> Void
 
@@ -13,7 +15,7 @@ final class ClientObserver: Sendable {
     private let outage: OutageWatch
     private let statistics: StatisticsReporter
     private let onDelivery: Delivery?
-    private let throttle = Mutex(LogThrottle())
+    private let limiter = LogLimiter()
 
     init(logger: Logger, outage: OutageWatch, statistics: StatisticsReporter, onDelivery: Delivery?) {
         self.logger = logger
@@ -58,14 +60,10 @@ final class ClientObserver: Sendable {
     }
 
     private func log(level: Logger.Level, facility: String, text: String) {
-        guard level >= logger.logLevel else { return }
-        switch throttle.withLock({ $0.judge(facility + text, now: .now) }) {
-        case .drop: return
-        case .write: logger.log(level: level, "librdkafka: \(text)", metadata: ["facility": "\(facility)"])
-        case .writeAfter(let leftOut):
-            logger.log(
-                level: level, "librdkafka: \(text)", metadata: ["facility": "\(facility)", "repeated": "\(leftOut)"])
-        }
+        guard level >= logger.logLevel, let leftOut = limiter.admit(line: facility + text, now: .now) else { return }
+        var metadata: Logger.Metadata = ["facility": "\(facility)"]
+        if leftOut > 0 { metadata["repeated"] = "\(leftOut)" }
+        logger.log(level: level, "librdkafka: \(text)", metadata: metadata)
     }
 
     private func failed(_ code: rd_kafka_resp_err_t, text: String) {

@@ -171,54 +171,24 @@ package final class MemoryLog: Sendable {
 
     // MARK: The partition's side
 
-    /// - Parameter lane: what the partition commits through; `nil`: a producer of its own.
-    package func view(
-        of partition: Int32, as transactionalID: String, lane: TransactionLane? = nil
-    ) -> any PartitionLog {
-        View(log: self, partition: partition, transactionalID: transactionalID, lane: lane)
-    }
-
     /// Reads one partition from its beginning.
     package func reader(of place: TopicPartition) -> any IntakeSource {
-        Source(log: self, positions: [place: range(place).low])
+        if place.topic == Topics.state { state.withLock { $0.changelogOpenings += 1 } }
+        return reader(at: [place: range(place).low])
+    }
+
+    func reader(at positions: [TopicPartition: Int64]) -> any IntakeSource { Source(log: self, positions: positions) }
+
+    func watermarks(of place: TopicPartition) async -> (low: Int64, high: Int64) {
+        await hesitate()
+        let answer = range(place)
+        state.withLock { $0.question }?()
+        return answer
     }
 
     private func takeReaders(_ state: inout State) -> [OneShot<Void>] {
         defer { state.readers = [] }
         return state.readers
-    }
-
-    private struct View: PartitionLog {
-        let log: MemoryLog
-        let partition: Int32
-        let transactionalID: String
-        let lane: TransactionLane?
-
-        func makeTransactions() throws(EventLogError) -> any TransactionSink {
-            lane?.makeSink() ?? log.makeProducer(transactionalID)
-        }
-
-        func openChangelog(at start: StartOffset) async throws(EventLogError) -> any IntakeSource {
-            let place = TopicPartition(topic: Topics.state, partition: partition)
-            let offset: Int64 = if case .offset(let offset) = start { offset } else { log.range(place).low }
-            log.state.withLock { $0.changelogOpenings += 1 }
-            return Source(log: log, positions: [place: offset])
-        }
-
-        func openInputs(at offsets: [String: Int64]) async throws(EventLogError) -> any IntakeSource {
-            var positions: [TopicPartition: Int64] = [:]
-            for (topic, offset) in offsets {
-                positions[TopicPartition(topic: topic, partition: partition)] = offset
-            }
-            return Source(log: log, positions: positions)
-        }
-
-        func watermarks(of topic: String) async throws(EventLogError) -> (low: Int64, high: Int64) {
-            await log.hesitate()
-            let answer = log.range(TopicPartition(topic: topic, partition: partition))
-            log.state.withLock { $0.question }?()
-            return answer
-        }
     }
 
     private func range(_ place: TopicPartition) -> (low: Int64, high: Int64) {

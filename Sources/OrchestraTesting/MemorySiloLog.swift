@@ -5,13 +5,12 @@ package import OrchestraSilo
 /// All that a silo has of Kafka, over a ``MemoryLog``.
 package struct MemorySiloLog: SiloLog {
     private let log: MemoryLog
-    private let nodeID: String
     private let partitionCount: Int32
     /// Of the changelog's topic.
     private let settings: [String: String]
 
-    package init(log: MemoryLog, nodeID: String, partitionCount: Int32, settings: [String: String] = [:]) {
-        (self.log, self.nodeID, self.partitionCount, self.settings) = (log, nodeID, partitionCount, settings)
+    package init(log: MemoryLog, partitionCount: Int32, settings: [String: String] = [:]) {
+        (self.log, self.partitionCount, self.settings) = (log, partitionCount, settings)
     }
 
     package func create(_ topics: [TopicSpecification]) async throws(EventLogError) {}
@@ -36,8 +35,16 @@ package struct MemorySiloLog: SiloLog {
 
     package func commitOffsets(_ offsets: [TopicPartition: Int64]) async throws(EventLogError) {}
 
-    package func partition(_ partition: Int32, lane: TransactionLane) -> any PartitionLog {
-        log.view(of: partition, as: nodeID, lane: lane)
+    package func openChangelog(of partition: Int32) async throws(EventLogError) -> any IntakeSource {
+        log.reader(of: TopicPartition(topic: Topics.state, partition: partition))
+    }
+
+    package func openInputs(at offsets: [TopicPartition: Int64]) async throws(EventLogError) -> any IntakeSource {
+        log.reader(at: offsets)
+    }
+
+    package func watermarks(of place: TopicPartition) async throws(EventLogError) -> (low: Int64, high: Int64) {
+        await log.watermarks(of: place)
     }
 
     package func close() async {}

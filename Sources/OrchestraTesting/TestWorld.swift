@@ -68,7 +68,7 @@ final class TestWorld: GrainCallHandler {
         configuration.clocks = Clocks(wall: { [weak self] in self?.now ?? .now }, monotonic: { .now })
         let silo = try Silo(configuration, grains: ConversationParts.grains + grains, coding: codec, logger: logger) {
             [log] in
-            MemorySiloLog(log: log, nodeID: "silo", partitionCount: 1)
+            MemorySiloLog(log: log, partitionCount: 1)
         }
         guard Set(agents.map(\.name)).count == agents.count else {
             throw OrchestraError(.badConfiguration, "two agents have one name", nextStep: "give each a name of its own")

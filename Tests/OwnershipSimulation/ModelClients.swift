@@ -230,13 +230,21 @@ final class ModelLog: SiloLog, @unchecked Sendable {
     /// The group's offsets are for tools, of which there are none here.
     func commitOffsets(_ offsets: [TopicPartition: Int64]) async throws(EventLogError) {}
 
-    func partition(_ partition: Int32, lane: TransactionLane) -> any PartitionLog {
-        ModelPartitionLog(log: self, lane: lane, partition: partition)
+    func openChangelog(of partition: Int32) async throws(EventLogError) -> any IntakeSource {
+        try open([TopicPartition(topic: Topics.state, partition: partition): 0])
+    }
+
+    func openInputs(at offsets: [TopicPartition: Int64]) async throws(EventLogError) -> any IntakeSource {
+        try open(offsets)
+    }
+
+    func watermarks(of place: TopicPartition) async throws(EventLogError) -> (low: Int64, high: Int64) {
+        (0, try await end(of: place))
     }
 
     func close() async {}
 
-    fileprivate func open(_ positions: [TopicPartition: Int64]) throws(EventLogError) -> any IntakeSource {
+    private func open(_ positions: [TopicPartition: Int64]) throws(EventLogError) -> any IntakeSource {
         guard open.isDisjoint(with: positions.keys) else {
             throw EventLogError(
                 kind: .retriable, name: "_CONFLICT", message: "open already: \(positions.keys.sorted())")
@@ -247,7 +255,7 @@ final class ModelLog: SiloLog, @unchecked Sendable {
         }
     }
 
-    fileprivate func end(of place: TopicPartition) async throws(EventLogError) -> Int64 {
+    private func end(of place: TopicPartition) async throws(EventLogError) -> Int64 {
         let end = await kafka.request(from: host, until: host.world.time + 10_000_000) { $0.partition(place).end }
         guard let end else { throw noAnswer }
         return end
@@ -255,27 +263,5 @@ final class ModelLog: SiloLog, @unchecked Sendable {
 
     private var noAnswer: EventLogError {
         EventLogError(kind: host.isDead ? .closed : .timedOut, name: "_TIMED_OUT", message: "Kafka does not answer")
-    }
-}
-
-private struct ModelPartitionLog: PartitionLog {
-    let log: ModelLog
-    let lane: TransactionLane
-    let partition: Int32
-
-    func makeTransactions() throws(EventLogError) -> any TransactionSink { lane.makeSink() }
-
-    func openChangelog(at start: StartOffset) async throws(EventLogError) -> any IntakeSource {
-        try log.open([TopicPartition(topic: Topics.state, partition: partition): 0])
-    }
-
-    func openInputs(at offsets: [String: Int64]) async throws(EventLogError) -> any IntakeSource {
-        var positions: [TopicPartition: Int64] = [:]
-        for (topic, offset) in offsets { positions[TopicPartition(topic: topic, partition: partition)] = offset }
-        return try log.open(positions)
-    }
-
-    func watermarks(of topic: String) async throws(EventLogError) -> (low: Int64, high: Int64) {
-        (0, try await log.end(of: TopicPartition(topic: topic, partition: partition)))
     }
 }

@@ -370,12 +370,16 @@ import Testing
         await expectCode(.unavailable) { _ = try await second.total("a") }
     }
 
+    private func restored(_ items: RestoredItem...) -> PartitionState {
+        items.reduce(into: PartitionState(knownTypes: [], limits: GrainLimits())) { $0.restore($1) }
+    }
+
     @Test func offsetsThatWereDeletedUnreadArePassedOverIfThatIsAllowed() throws {
         let never = Timestamp(millisecondsSinceEpoch: 0)
         let progress = PartitionProgress(sequence: 4, nextOffsets: ["orders": 7], lastTime: never)
         func start(_ range: (low: Int64, high: Int64), acceptsGaps: Bool) throws -> Int64? {
-            try InputOffsets.starts(
-                progress: progress, isEmpty: false, partition: 0, watermarks: ["orders": range],
+            try restored(.progress(progress)).inputOffsets(
+                of: 0, watermarks: ["orders": range],
                 acceptsGaps: acceptsGaps)["orders"]
         }
         #expect(try start((8, 8), acceptsGaps: true) == 8)
@@ -387,11 +391,12 @@ import Testing
 
     @Test func stateWithoutProgressStopsThePartition() throws {
         let error = #expect(throws: OrchestraError.self) {
-            try InputOffsets.starts(progress: nil, isEmpty: false, partition: 3, watermarks: ["orders": (0, 10)])
+            try restored(.grain(GrainID(parsing: "counter/a"), .unreadable(reason: ""))).inputOffsets(
+                of: 3, watermarks: ["orders": (0, 10)])
         }
         #expect(error?.code == .badConfiguration)
         #expect(
-            try InputOffsets.starts(progress: nil, isEmpty: true, partition: 3, watermarks: ["orders": (4, 10)]) == [
+            try restored().inputOffsets(of: 3, watermarks: ["orders": (4, 10)]) == [
                 "orders": 4
             ])
     }
@@ -399,12 +404,11 @@ import Testing
     @Test func aTopicThatWasNeverReadBeginsAtItsBeginning() throws {
         let never = Timestamp(millisecondsSinceEpoch: 0)
         let progress = PartitionProgress(sequence: 4, nextOffsets: ["orders": 7, "gone": 2], lastTime: never)
-        let starts = try InputOffsets.starts(
-            progress: progress, isEmpty: false, partition: 0, watermarks: ["orders": (0, 9), "new": (3, 5)])
+        let starts = try restored(.progress(progress)).inputOffsets(
+            of: 0, watermarks: ["orders": (0, 9), "new": (3, 5)])
         #expect(starts == ["orders": 7, "gone": 2, "new": 3])
         #expect(throws: OrchestraError.self) {
-            try InputOffsets.starts(
-                progress: progress, isEmpty: false, partition: 0, watermarks: ["orders": (0, 6)])
+            try restored(.progress(progress)).inputOffsets(of: 0, watermarks: ["orders": (0, 6)])
         }
     }
 

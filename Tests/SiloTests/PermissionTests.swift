@@ -31,8 +31,14 @@ import Testing
         }
         func openHeartbeats() async throws(EventLogError) -> any IntakeSource { try await log.openHeartbeats() }
         func commitOffsets(_ offsets: [TopicPartition: Int64]) async throws(EventLogError) {}
-        func partition(_ partition: Int32, lane: TransactionLane) -> any PartitionLog {
-            log.partition(partition, lane: lane)
+        func openChangelog(of partition: Int32) async throws(EventLogError) -> any IntakeSource {
+            try await log.openChangelog(of: partition)
+        }
+        func openInputs(at offsets: [TopicPartition: Int64]) async throws(EventLogError) -> any IntakeSource {
+            try await log.openInputs(at: offsets)
+        }
+        func watermarks(of place: TopicPartition) async throws(EventLogError) -> (low: Int64, high: Int64) {
+            try await log.watermarks(of: place)
         }
         func close() async {}
     }
@@ -55,7 +61,7 @@ import Testing
             nodeID: "silo-1", generation: 1, kafka: KafkaConfiguration(bootstrapServers: "nowhere:1", clientID: "test"))
         configuration.partitionCount = 4
         configuration.heartbeatInterval = .milliseconds(100)
-        var log = GuardedLog(log: MemorySiloLog(log: MemoryLog(), nodeID: "silo-1", partitionCount: 4))
+        var log = GuardedLog(log: MemorySiloLog(log: MemoryLog(), partitionCount: 4))
         change(&log)
         let connected = log
         return try Silo(

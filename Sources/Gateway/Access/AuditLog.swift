@@ -2,6 +2,7 @@ import HTTPTypes
 import Hummingbird
 import Logging
 import NIOCore
+import OrchestraCore
 import OrchestraTransport
 
 /// Says in the log who did what through a gateway, and who was turned away. Nothing of what requests carried is in it.
@@ -29,7 +30,7 @@ struct AuditLog: Sendable {
 
     /// At most one line a minute for each address and reason.
     func refused(_ problem: Problem, _ endpoint: Endpoint, _ context: Routes.Context) {
-        guard let suppressed = refusals.admit("\(context.peer) \(problem.code)") else { return }
+        guard let suppressed = refusals.admit("\(context.peer) \(problem.code)", now: .now) else { return }
         logger.warning(
             "refused \(endpoint.name)",
             metadata: ["reason": "\(problem.detail)", "from": "\(context.peer)", "suppressed": "\(suppressed)"])

@@ -116,7 +116,7 @@ package final class TokenIssuer: Sendable {
             let keys = try WebKeySet(json: await load())
             state.withLock { $0.keys = keys }
         } catch {
-            guard let suppressed = failures.admit("keys") else { return }
+            guard let suppressed = failures.admit("keys", now: .now) else { return }
             logger.warning(
                 "cannot get the keys of the tokens' issuer",
                 metadata: ["issuer": "\(name)", "error": "\(error)", "suppressed": "\(suppressed)"])

@@ -70,7 +70,7 @@ struct PortResponder: HTTPResponder {
 
     private func safe(_ problem: Problem, _ request: Request) -> Problem {
         guard !tellsCauses, problem.isInternal else { return problem }
-        if let suppressed = hidden.admit(problem.code) {
+        if let suppressed = hidden.admit(problem.code, now: .now) {
             logger.warning(
                 "a request failed",
                 metadata: ["path": "\(request.uri.path)", "error": "\(problem.detail)", "suppressed": "\(suppressed)"])

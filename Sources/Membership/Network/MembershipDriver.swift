@@ -147,7 +147,7 @@ final class MembershipDriver: @unchecked Sendable {
             }
         } catch {
             metrics.receivedMalformed()
-            if let suppressed = logLimiter.admit(id.name) {
+            if let suppressed = logLimiter.admit(id.name, now: .now) {
                 logger.warning(
                     "a peer sent what is no membership message; its connection is closed",
                     metadata: ["peer": "\(peer)", "error": "\(error)", "suppressed": "\(suppressed)"])

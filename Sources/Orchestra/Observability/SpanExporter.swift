@@ -67,7 +67,7 @@ final class SpanExporter: Service {
             if let reason = await send(batch, within: time) {
                 // Those behind it would meet the same, and others wait by now.
                 dropped.increment(by: batch.count + spans.count)
-                if let suppressed = failures.admit("export") {
+                if let suppressed = failures.admit("export", now: .now) {
                     logger.warning(
                         "traces are lost: the collector does not take them",
                         metadata: ["url": "\(url)", "error": "\(reason)", "suppressed": "\(suppressed)"])

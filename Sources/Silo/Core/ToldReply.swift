@@ -32,7 +32,7 @@ package struct ReplyAddress: Sendable, Hashable {
     package func failure(_ error: OrchestraError, from grain: GrainID, at now: Timestamp, traceParent: String?) throws
         -> GrainCommandRecord
     {
-        record(.failure, try MessageCoding.encode(ToldFailure(error)), from: grain, at: now, traceParent)
+        record(.failure, try MessageCoding.encode(StoredError(error)), from: grain, at: now, traceParent)
     }
 
     private func record(
@@ -57,17 +57,19 @@ package struct ToldAnswer: Sendable {
         from = try GrainID(parsing: record.sentBy)
         switch record.kind {
         case .reply: outcome = .success(record.payload)
-        case .failure: outcome = .failure(try MessageCoding.decode(ToldFailure.self, from: record.payload).error)
+        case .failure: outcome = .failure(try MessageCoding.decode(StoredError.self, from: record.payload).error)
         case .command: throw OrchestraError(.invalidArgument, "\(record.method) of \(from) is a command, no reply")
         }
     }
 }
 
-/// An error on its way through Kafka.
-private struct ToldFailure: Codable {
-    var code: String
-    var message: String
+/// An error as Kafka keeps it: on its way to a teller, or in a journal.
+package struct StoredError: Codable, Sendable, Hashable {
+    package var code: String
+    package var message: String
     var nextStep: String?
+
+    package init(code: String, message: String) { (self.code, self.message) = (code, message) }
 
     init(_ error: OrchestraError) {
         code = error.code.rawValue.truncated(toBytes: 100)

@@ -5,6 +5,9 @@ package import OrchestraCore
 struct PartitionContext: Sendable {
     var catalog: GrainCatalog
     var origin: BatchOrigin
+    var log: any SiloLog
+    /// Makes what a partition commits through. That does nothing until it is initialised.
+    var makeSink: @Sendable () -> any TransactionSink
     var generation: Int64
     /// The silo's own, which goes into its claims.
     var transactionalID: String

@@ -27,15 +27,13 @@ extension PartitionRuntime {
     }
 
     /// The changelog, read to where it ends now; at once, if it is open.
-    private func openChangelog() async throws -> ChangelogReader {
+    private func openChangelog() async throws -> any IntakeSource {
         if let changelog { return changelog }
         // What this silo shall own comes before what it only follows.
         return try await context.restoreGate.enter(isUrgent: { self.assumeIsolated { $0.partition.isNominated } }) {
             let reading = ChangelogReading(
                 tombstoneRetention: context.tombstoneRetention, start: context.clocks.monotonic())
-            let changelog = ChangelogReader(
-                intake: try await log.openChangelog(at: .beginning), codec: context.origin.codec,
-                clocks: context.clocks, logger: logger)
+            let changelog = try await context.log.openChangelog(of: number)
             self.changelog = changelog
             partition.reading = reading
             try await readAvailable(changelog)
@@ -44,7 +42,7 @@ extension PartitionRuntime {
     }
 
     /// Reads what is committed now. An open transaction may hide some of what stands before the present end.
-    private func readAvailable(_ changelog: ChangelogReader) async throws {
+    private func readAvailable(_ changelog: any IntakeSource) async throws {
         let end = try await lookForEnd() ?? .max
         repeat {
             let bytes = try await readPage(changelog)
@@ -52,7 +50,7 @@ extension PartitionRuntime {
         } while partition.reading.map({ !$0.isAtEnd && $0.next < end }) ?? false
     }
 
-    private func readUntilNominated(_ changelog: ChangelogReader) async throws {
+    private func readUntilNominated(_ changelog: any IntakeSource) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask {
                 do {
@@ -71,7 +69,7 @@ extension PartitionRuntime {
     /// Reads to the present end; waits for transactions that are still open there.
     ///
     /// - Throws: also when it has taken so long that deletions may have been missed.
-    func readToEnd(_ changelog: ChangelogReader) async throws {
+    func readToEnd(_ changelog: any IntakeSource) async throws {
         let end = try await askForEnd()
         while partition.reading.map({ $0.next < end }) ?? false { try await readPage(changelog) }
         try checkWindow()
@@ -79,8 +77,8 @@ extension PartitionRuntime {
 
     /// - Returns: how many bytes it was.
     @discardableResult
-    private func readPage(_ changelog: ChangelogReader) async throws -> Int {
-        let page = try await changelog.nextPage()
+    private func readPage(_ changelog: any IntakeSource) async throws -> Int {
+        let page = try await nextPage(of: changelog)
         partition.take(page, at: context.clocks.monotonic())
         let interval = PartitionRuntime.reportInterval
         if let reading = partition.reading, reading.count / interval > (reading.count - page.count) / interval {
@@ -120,7 +118,7 @@ extension PartitionRuntime {
 
     private func askForEnd() async throws(EventLogError) -> Int64 {
         let askedAt = context.clocks.monotonic()
-        let end = try await log.watermarks(of: Topics.state).high
+        let end = try await context.log.watermarks(of: place(in: Topics.state)).high
         let now = context.clocks.monotonic()
         partition.reading?.answered(end, askedAt: askedAt, at: now)
         return end

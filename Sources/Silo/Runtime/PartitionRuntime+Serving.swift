@@ -10,8 +10,8 @@ extension PartitionRuntime {
         let intake: any IntakeSource
         do throws(EventLogError) {
             let topics = Set(context.catalog.inputTopics)
-            let starts = partition.takenIn.filter { topics.contains($0.key) }
-            intake = try await log.openInputs(at: starts)
+            let starts = partition.takenIn.filter { topics.contains($0.key) }.map { (place(in: $0.key), $0.value) }
+            intake = try await context.log.openInputs(at: Dictionary(uniqueKeysWithValues: starts))
         } catch {
             return .failed(error)
         }

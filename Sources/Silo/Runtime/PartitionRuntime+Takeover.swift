@@ -79,7 +79,7 @@ extension PartitionRuntime {
 
     func join() async -> PartitionLifecycle.Event {
         do {
-            let sink = try log.makeTransactions()
+            let sink = context.makeSink()
             partition.endedEpoch = nil
             producer = sink
             try await sink.initialize(timeout: .seconds(10))
@@ -199,12 +199,13 @@ extension PartitionRuntime {
     /// - Returns: how many records it was.
     private func finishRestore() async throws -> Int {
         var watermarks: [String: (low: Int64, high: Int64)] = [:]
-        for topic in context.catalog.inputTopics { watermarks[topic] = try await log.watermarks(of: topic) }
+        for topic in context.catalog.inputTopics {
+            watermarks[topic] = try await context.log.watermarks(of: place(in: topic))
+        }
         let records = partition.reading?.count ?? 0
         var restored = partition.takeState()
-        let starts = try InputOffsets.starts(
-            progress: restored.progress, isEmpty: restored.isEmpty, partition: number, watermarks: watermarks,
-            acceptsGaps: context.acceptsInputGaps)
+        let starts = try restored.inputOffsets(
+            of: number, watermarks: watermarks, acceptsGaps: context.acceptsInputGaps)
         for (topic, next) in restored.progress?.nextOffsets ?? [:] {
             guard let start = starts[topic], start > next else { continue }
             logger.warning(

@@ -18,13 +18,12 @@ actor PartitionRuntime: SiloActor {
     let executor: any SerialExecutor
     let number: Int32
     nonisolated let context: PartitionContext
-    let log: any PartitionLog
     nonisolated let logger: Logger
     var partition: Partition
     /// Whether turns are under way, which may take too long.
     var runsTurns = false
     /// What the partition is followed with, until it is restored.
-    var changelog: ChangelogReader?
+    var changelog: (any IntakeSource)?
     /// Commits, once joined.
     var producer: (any TransactionSink)?
     /// Whether it has been given a claim to commit. Until then the claim of this silo's name may be another process's, and must stay.
@@ -40,13 +39,12 @@ actor PartitionRuntime: SiloActor {
     nonisolated let turns: TurnExecutor
     let inputEnds: CoalescedRead<[String: Int64]>
 
-    init(partition number: Int32, context: PartitionContext, log: any PartitionLog) {
+    init(partition number: Int32, context: PartitionContext) {
         self.number = number
         executor = context.time.executor
         var context = context
         context.origin.partition = number
         self.context = context
-        self.log = log
         var logger = context.logger
         logger[metadataKey: "partition"] = "\(number)"
         self.logger = logger
@@ -55,16 +53,21 @@ actor PartitionRuntime: SiloActor {
         turns = TurnExecutor(
             turnTime: limits.turnTime, concurrency: limits.maximumConcurrentTurns, clocks: context.clocks,
             executor: context.taskExecutor)
-        let topics = context.catalog.inputTopics
+        let (topics, log) = (context.catalog.inputTopics, context.log)
         inputEnds = CoalescedRead(on: executor) {
             var ends: [String: Int64] = [:]
-            for topic in topics { ends[topic] = try await log.watermarks(of: topic).high }
+            for topic in topics {
+                ends[topic] = try await log.watermarks(of: TopicPartition(topic: topic, partition: number)).high
+            }
             return ends
         }
     }
 
     /// The present, by the silo's clocks.
     var now: Now { Now(instant: context.clocks.monotonic(), wall: context.clocks.wall()) }
+
+    /// This partition of a topic.
+    func place(in topic: String) -> TopicPartition { TopicPartition(topic: topic, partition: number) }
 
     /// Where the partition stands.
     var lifecycleState: PartitionLifecycle.State { partition.lifecycle.state }
@@ -163,12 +166,12 @@ actor PartitionRuntime: SiloActor {
         }
     }
 
-    /// Runs a step that can be given up when the partition is to stop.
+    /// Does work that can be given up when the partition is to stop.
     private func untilStopped(
-        _ step: @escaping @Sendable () async -> PartitionLifecycle.Event
+        _ work: @escaping @Sendable () async -> PartitionLifecycle.Event
     ) async -> PartitionLifecycle.Event {
         let event = await withTaskGroup(of: PartitionLifecycle.Event?.self) { group in
-            group.addTask { await step() }
+            group.addTask { await work() }
             group.addTask {
                 while await !self.isStopping { await self.stop.wait() }
                 return nil
@@ -180,7 +183,7 @@ actor PartitionRuntime: SiloActor {
             }
             return event
         }
-        guard let event else { preconditionFailure("partition \(number): a step has no end") }
+        guard let event else { preconditionFailure("partition \(number): its work has no end") }
         return event
     }
 

@@ -290,6 +290,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
             origin: BatchOrigin(
                 partition: 0, partitioner: partitioner, nodeID: configuration.nodeID,
                 limits: configuration.limits, codec: codec),
+            log: log, makeSink: lane.makeSink,
             generation: configuration.generation, transactionalID: configuration.transactionalID,
             succession: succession,
             calls: SiloCalls(silo: self), lease: lease,
@@ -311,7 +312,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
                 return await succession.leaseLeft(ofGeneration: generation) == .zero
             }
         ) { partition in
-            PartitionRuntime(partition: partition, context: context, log: log.partition(partition, lane: lane))
+            PartitionRuntime(partition: partition, context: context)
         }
     }
 

@@ -143,7 +143,7 @@ final class CallLink: @unchecked Sendable {
         visibleStatus.withLock { $0 = .disconnected(reason: "\(end)") }
         hub.giveBackWaiting(of: self)
         let pause = backoff.next(fraction: .random(in: 0..<1))
-        if let suppressed = hub.table.logLimiter.admit("\(peer) \(end)") {
+        if let suppressed = hub.table.logLimiter.admit("\(peer) \(end)", now: .now) {
             hub.table.logger.warning(
                 "not connected",
                 metadata: [

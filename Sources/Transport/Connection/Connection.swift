@@ -1,5 +1,6 @@
 import Logging
 import NIOCore
+import OrchestraCore
 import OrchestraTLS
 
 /// One connection: the handshake, frames in, frames out in batches and by priority, pings, time-outs.
@@ -403,7 +404,7 @@ final class Connection: ChannelDuplexHandler, @unchecked Sendable {
     }
 
     private func log(_ error: WireError) {
-        guard let suppressed = table.logLimiter.admit("\(peerName) \(error.kind.rawValue)") else { return }
+        guard let suppressed = table.logLimiter.admit("\(peerName) \(error.kind.rawValue)", now: .now) else { return }
         var metadata: Logger.Metadata = [
             "peer": "\(peerName)", "reason": "\(error.kind.rawValue)", "detail": "\(error.message)",
             "suppressed": "\(suppressed)",

@@ -1,6 +1,7 @@
 import DequeModule
 import Logging
 import NIOCore
+import OrchestraCore
 import OrchestraTLS
 
 /// What uses the connections of one purpose. Everything here happens on the node's event loop.

@@ -65,6 +65,8 @@ final class PartitionBench: Sendable {
             origin: BatchOrigin(
                 partition: partition, partitioner: partitioner, nodeID: nodeID, limits: limits,
                 codec: codec),
+            log: MemorySiloLog(log: log, partitionCount: partitionCount),
+            makeSink: { lane?.makeSink() ?? log.makeProducer(nodeID) },
             generation: generation, transactionalID: nodeID,
             succession: succession ?? log.fencingSuccession, calls: calls,
             lease: lease ?? ServingLease(clocks: clock.clocks),
@@ -74,8 +76,7 @@ final class PartitionBench: Sendable {
             restorePace: pace, logger: logger)
         // Nobody else can take the partition over.
         if lease == nil { context.lease.use { $0.renew(sentAt: clock.monotonic + .days(100_000)) } }
-        runtime = PartitionRuntime(
-            partition: partition, context: context, log: log.view(of: partition, as: nodeID, lane: lane))
+        runtime = PartitionRuntime(partition: partition, context: context)
         calls.add(runtime, of: partition, partitioner)
         if isNominated { runtime.use { $0.nominate() } }
     }

@@ -30,7 +30,7 @@ extension Silo {
             configuration, grains: grains, coding: codec, network: network,
             logger: logger ?? Logger(label: "test") { _ in SwiftLogNoOpLogHandler() },
             connect: {
-                MemorySiloLog(log: log, nodeID: "silo-1", partitionCount: partitionCount, settings: settings)
+                MemorySiloLog(log: log, partitionCount: partitionCount, settings: settings)
             })
     }
 

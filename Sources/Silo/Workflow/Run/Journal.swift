@@ -90,24 +90,11 @@ package struct StepNews: Codable, Sendable {
     package var value: String?
     /// Whether the value is JSON; otherwise it is a string by itself.
     package var isJSON: Bool?
-    package var failure: Failure?
+    package var failure: StoredError?
     /// When it was written down, in milliseconds since 1970.
     package var at: Int64
     /// Of an agent's work.
     package var work: Work?
-
-    package struct Failure: Codable, Sendable, Hashable {
-        package var code: String
-        package var message: String
-
-        package init(code: String, message: String) { (self.code, self.message) = (code, message) }
-
-        init(_ error: OrchestraError) {
-            (code, message) = (error.code.rawValue, error.wholeMessage.truncated(toBytes: 8_000))
-        }
-
-        var error: OrchestraError { OrchestraError(OrchestraError.Code(rawValue: code), message) }
-    }
 
     package struct Work: Codable, Sendable {
         package var worker: String
@@ -119,7 +106,7 @@ package struct StepNews: Codable, Sendable {
     }
 
     package init(
-        step: String?, value: String?, isJSON: Bool?, failure: Failure?, at: Int64, work: Work?
+        step: String?, value: String?, isJSON: Bool?, failure: StoredError?, at: Int64, work: Work?
     ) {
         (self.step, self.value, self.isJSON, self.failure, self.at, self.work) = (
             step, value, isJSON, failure, at, work
@@ -130,7 +117,8 @@ package struct StepNews: Codable, Sendable {
         (self.step, at, self.work) = (step, now.millisecondsSinceEpoch, work)
         switch result {
         case .success(let value): (self.value, isJSON) = (value.text, value.isJSON ? true : nil)
-        case .failure(let error): failure = Failure(error)
+        case .failure(let error):
+            failure = StoredError(code: error.code.rawValue, message: error.wholeMessage.truncated(toBytes: 8_000))
         }
     }
 

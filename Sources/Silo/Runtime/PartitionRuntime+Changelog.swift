@@ -4,23 +4,16 @@ import OrchestraCore
 import OrchestraEventLog
 import OrchestraRecords
 
-/// Reads and decodes a partition's changelog, from its beginning on. One task reads at a time.
-struct ChangelogReader: Sendable {
+/// Decoding the partition's changelog, beside the silo's executor.
+extension PartitionRuntime {
     /// How many records are taken at a time.
     private static let pageSize = 256
 
-    let intake: any IntakeSource
-    let codec: any RecordCoding
-    let clocks: Clocks
-    let logger: Logger
-
-    func close() async { await intake.close() }
-
     /// Waits for the next records and reads them. A cancelled task that has taken records finishes with them, unless it
     /// has to wait for the registry.
-    @concurrent func nextPage() async throws -> ChangelogPage {
+    @concurrent nonisolated func nextPage(of changelog: any IntakeSource) async throws -> ChangelogPage {
         var page = ChangelogPage()
-        for event in try await intake.next(maximumRecords: ChangelogReader.pageSize) {
+        for event in try await changelog.next(maximumRecords: PartitionRuntime.pageSize) {
             page.bytes += event.size
             switch event {
             case .endOfPartition(_, let nextOffset): (page.next, page.isAtEnd) = (nextOffset, true)
@@ -34,7 +27,7 @@ struct ChangelogReader: Sendable {
     }
 
     /// `nil` for a record that means nothing to this version.
-    private func decode(_ record: ConsumedRecord) async throws -> RestoredItem? {
+    private nonisolated func decode(_ record: ConsumedRecord) async throws -> RestoredItem? {
         let key = ChangelogKey(record.key ?? [])
         switch key {
         case .claim(let silo):
@@ -70,14 +63,14 @@ struct ChangelogReader: Sendable {
         }
     }
 
-    private func warn(of grain: GrainID, _ record: ConsumedRecord, _ error: AvroError) {
+    private nonisolated func warn(of grain: GrainID, _ record: ConsumedRecord, _ error: AvroError) {
         logger.error(
             "a grain's state cannot be read: it is kept untouched and its calls fail",
             metadata: ["grain": "\(grain)", "offset": "\(record.offset)", "error": "\(error)"])
     }
 
     /// Decodes one of the partition's own records, without which it cannot be served.
-    private func own<R: AvroRecord>(_: R.Type, _ value: Bytes, _ record: ConsumedRecord) async throws -> R {
+    private nonisolated func own<R: AvroRecord>(_: R.Type, _ value: Bytes, _ record: ConsumedRecord) async throws -> R {
         do {
             return try await fetched(R.self, value)
         } catch let error as AvroError {
@@ -88,16 +81,16 @@ struct ChangelogReader: Sendable {
     }
 
     /// Decodes a record; waits for the registry as long as it cannot be reached.
-    private func fetched<R: AvroRecord>(_: R.Type, _ value: Bytes) async throws -> R {
-        if let known = try codec.decodeIfKnown(R.self, from: value) { return known }
+    private nonisolated func fetched<R: AvroRecord>(_: R.Type, _ value: Bytes) async throws -> R {
+        if let known = try context.origin.codec.decodeIfKnown(R.self, from: value) { return known }
         var backoff = Backoff()
         while true {
             do throws(AvroError) {
-                return try await codec.decode(R.self, from: value)
+                return try await context.origin.codec.decode(R.self, from: value)
             } catch {
                 guard error.isRetriable else { throw error }
                 logger.warning("the schema registry cannot be reached, waiting", metadata: ["error": "\(error)"])
-                try await clocks.sleep(backoff.next())
+                try await context.clocks.sleep(backoff.next())
             }
         }
     }

@@ -1,21 +1,20 @@
 package import OrchestraCore
-package import OrchestraRecords
+import OrchestraRecords
 
-/// Where a partition begins to read its inputs.
-///
-/// The progress record is the authority: group offsets expire. It names every input topic from the first commit on, so
-/// a topic that it does not name has never been read and is read from its beginning. Offsets that do not
-/// exist beside state that does mean that one of the topics was lost or replaced: going on would skip or
-/// repeat inputs, so the partition stops instead.
-package enum InputOffsets {
+extension PartitionState {
+    /// Where a partition begins to read its inputs.
+    ///
+    /// The progress record is the authority: group offsets expire. It names every input topic from the first commit on, so
+    /// a topic that it does not name has never been read and is read from its beginning. Offsets that do not
+    /// exist beside state that does mean that one of the topics was lost or replaced: going on would skip or
+    /// repeat inputs, so the partition stops instead.
+    ///
     /// - Parameters:
     ///   - watermarks: the first and the next offset of each input topic.
-    ///   - isEmpty: whether the partition has neither state nor progress.
     ///   - acceptsGaps: whether to go on behind records that have been deleted unread.
     /// - Throws: ``OrchestraError`` with `badConfiguration` when progress and topics contradict each other.
-    package static func starts(
-        progress: PartitionProgress?, isEmpty: Bool, partition: Int32,
-        watermarks: [String: (low: Int64, high: Int64)], acceptsGaps: Bool = false
+    package func inputOffsets(
+        of partition: Int32, watermarks: [String: (low: Int64, high: Int64)], acceptsGaps: Bool = false
     ) throws(OrchestraError) -> [String: Int64] {
         guard let progress else {
             guard isEmpty else {

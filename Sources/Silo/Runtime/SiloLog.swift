@@ -2,19 +2,6 @@ import Logging
 import OrchestraCore
 package import OrchestraEventLog
 
-/// What a partition needs of Kafka. ``KafkaPartitionLog`` is the real one; tests bring a log in memory that aborts,
-/// fences and loses on purpose.
-package protocol PartitionLog: Sendable {
-    /// What the partition commits through. It does nothing until it is initialised.
-    func makeTransactions() throws(EventLogError) -> any TransactionSink
-    /// Reads the partition's changelog.
-    func openChangelog(at start: StartOffset) async throws(EventLogError) -> any IntakeSource
-    /// Reads the partition of the input topics, from these offsets.
-    func openInputs(at offsets: [String: Int64]) async throws(EventLogError) -> any IntakeSource
-    /// The first and the next offset of the partition of a topic.
-    func watermarks(of topic: String) async throws(EventLogError) -> (low: Int64, high: Int64)
-}
-
 /// A transactional producer; see `EventLog.TransactionalProducer` for the meaning of the errors.
 package protocol TransactionSink: Sendable {
     /// Fences every earlier producer with the same transactional id.
@@ -35,7 +22,8 @@ package protocol IntakeSource: Sendable {
 
 extension Intake: IntakeSource {}
 
-/// What a silo needs of Kafka. ``KafkaSiloLog`` is the real one; the simulation brings a model.
+/// What a silo needs of Kafka. ``KafkaSiloLog`` is the real one; the simulation brings a model, tests a log in memory that
+/// aborts, fences and loses on purpose.
 package protocol SiloLog: Sendable {
     /// Creates the topics that do not exist.
     func create(_ topics: [TopicSpecification]) async throws(EventLogError)
@@ -50,8 +38,12 @@ package protocol SiloLog: Sendable {
     func openHeartbeats() async throws(EventLogError) -> any IntakeSource
     /// Tells the silos' consumer group how far partitions have been read.
     func commitOffsets(_ offsets: [TopicPartition: Int64]) async throws(EventLogError)
-    /// - Parameter lane: what the partition commits through.
-    func partition(_ partition: Int32, lane: TransactionLane) -> any PartitionLog
+    /// Reads a changelog from its beginning.
+    func openChangelog(of partition: Int32) async throws(EventLogError) -> any IntakeSource
+    /// Reads input topics, from these offsets.
+    func openInputs(at offsets: [TopicPartition: Int64]) async throws(EventLogError) -> any IntakeSource
+    /// The first and the next offset.
+    func watermarks(of place: TopicPartition) async throws(EventLogError) -> (low: Int64, high: Int64)
     func close() async
 }
 
@@ -107,9 +99,16 @@ struct KafkaSiloLog: SiloLog {
         try await groupOffsets.commit(offsets, timeout: .seconds(3))
     }
 
-    func partition(_ partition: Int32, lane: TransactionLane) -> any PartitionLog {
-        KafkaPartitionLog(
-            partition: partition, lane: lane, inputs: inputs, changelogs: changelogs, admin: admin)
+    func openChangelog(of partition: Int32) async throws(EventLogError) -> any IntakeSource {
+        try await changelogs.open([TopicPartition(topic: Topics.state, partition: partition): .beginning])
+    }
+
+    func openInputs(at offsets: [TopicPartition: Int64]) async throws(EventLogError) -> any IntakeSource {
+        try await inputs.open(offsets.mapValues { .offset($0) })
+    }
+
+    func watermarks(of place: TopicPartition) async throws(EventLogError) -> (low: Int64, high: Int64) {
+        try await admin.watermarks(of: place, timeout: .seconds(10))
     }
 
     func close() async {
@@ -118,34 +117,5 @@ struct KafkaSiloLog: SiloLog {
         await inputs.close()
         await changelogs.close()
         await admin.close()
-    }
-}
-
-private struct KafkaPartitionLog: PartitionLog {
-    let partition: Int32
-    let lane: TransactionLane
-    let inputs: PartitionConsumer
-    let changelogs: PartitionConsumer
-    let admin: Admin
-
-    func makeTransactions() throws(EventLogError) -> any TransactionSink {
-        lane.makeSink()
-    }
-
-    func openChangelog(at start: StartOffset) async throws(EventLogError) -> any IntakeSource {
-        try await changelogs.open([TopicPartition(topic: Topics.state, partition: partition): start])
-    }
-
-    func openInputs(at offsets: [String: Int64]) async throws(EventLogError) -> any IntakeSource {
-        var starts: [TopicPartition: StartOffset] = [:]
-        for (topic, offset) in offsets {
-            starts[TopicPartition(topic: topic, partition: partition)] = .offset(offset)
-        }
-        return try await inputs.open(starts)
-    }
-
-    func watermarks(of topic: String) async throws(EventLogError) -> (low: Int64, high: Int64) {
-        try await admin.watermarks(
-            of: TopicPartition(topic: topic, partition: partition), timeout: .seconds(10))
     }
 }
