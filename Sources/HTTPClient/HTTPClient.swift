@@ -35,16 +35,16 @@ public final class HTTPClient: Sendable {
     }
 
     private let configuration: Configuration
-    private let worker: CurlWorker
+    private let loop: CurlLoop
 
     /// Starts the client's thread.
     public init(_ configuration: Configuration = Configuration()) {
         self.configuration = configuration
-        worker = CurlWorker(configuration)
-        worker.start()
+        loop = CurlLoop(configuration)
+        loop.start()
     }
 
-    deinit { worker.stop() }
+    deinit { loop.stop() }
 
     /// Sends a request and collects the response, whatever its status.
     ///
@@ -64,7 +64,7 @@ public final class HTTPClient: Sendable {
         let buffer = StreamBuffer(capacity: configuration.streamBufferSize)
         let transfer = Transfer(request, receiver: buffer)
         let head = try await submit(transfer, andAwait: buffer.head)
-        return HTTPStream(head: head, body: HTTPBody(StreamOwner(worker, transfer, buffer)))
+        return HTTPStream(head: head, body: HTTPBody(StreamOwner(loop, transfer, buffer)))
     }
 
     private func submit<Value>(
@@ -72,10 +72,10 @@ public final class HTTPClient: Sendable {
     ) async throws(HTTPError) -> Value {
         let result = await withTaskCancellationHandler {
             // Within: what is cancelled already is not sent.
-            worker.submit(transfer)
+            loop.submit(transfer)
             return await outcome.value()
         } onCancel: {
-            worker.cancel(transfer)
+            loop.cancel(transfer)
         }
         return try result.get()
     }
@@ -83,6 +83,6 @@ public final class HTTPClient: Sendable {
     /// Ends every exchange with `cancelled`, closes all connections and waits for the thread to end.
     /// Later requests fail with `cancelled`.
     public func close() async {
-        await withCheckedContinuation { continuation in worker.stop { continuation.resume() } }
+        await withCheckedContinuation { continuation in loop.stop { continuation.resume() } }
     }
 }

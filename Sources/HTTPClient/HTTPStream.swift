@@ -30,25 +30,25 @@ public struct HTTPBody: AsyncSequence, Sendable {
 
 /// Ends the exchange when nobody can read its body any more.
 final class StreamOwner: Sendable {
-    private let worker: CurlWorker
+    private let loop: CurlLoop
     private let transfer: Transfer
     private let buffer: StreamBuffer
 
-    init(_ worker: CurlWorker, _ transfer: Transfer, _ buffer: StreamBuffer) {
-        self.worker = worker
+    init(_ loop: CurlLoop, _ transfer: Transfer, _ buffer: StreamBuffer) {
+        self.loop = loop
         self.transfer = transfer
         self.buffer = buffer
     }
 
-    deinit { worker.cancel(transfer) }
+    deinit { loop.cancel(transfer) }
 
     func next() async throws(HTTPError) -> [UInt8]? {
         let taken = await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in buffer.take(continuation) }
         } onCancel: {
-            worker.cancel(transfer)
+            loop.cancel(transfer)
         }
-        if taken.resumeSender { worker.resume(transfer) }
+        if taken.resumeSender { loop.resume(transfer) }
         return try taken.result.get()
     }
 }

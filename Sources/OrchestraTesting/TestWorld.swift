@@ -47,7 +47,7 @@ final class TestWorld: GrainCallHandler {
 
     var now: Timestamp { state.withLock { $0.now } }
 
-    // MARK: Life
+    // MARK: Beginning and end
 
     func start(grains: [any Grain.Type], workflows: [any Workflow.Type], agents: [Agent]) async throws {
         let agents = agents.flatMap(\.parts)

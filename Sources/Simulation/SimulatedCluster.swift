@@ -18,10 +18,10 @@ package final class SimulatedCluster {
     package static let messageOverhead = 58
 
     enum Action {
-        case deliver(Message, from: Int, to: Int, connection: UInt64, life: Int, size: Int)
+        case deliver(Message, from: Int, to: Int, connection: UInt64, launch: Int, size: Int)
         case wake(Int, token: UInt64)
-        case event(MembershipEvent, to: Int, life: Int)
-        case opened(Int, Int, lives: (Int, Int))
+        case event(MembershipEvent, to: Int, launch: Int)
+        case opened(Int, Int, launches: (Int, Int))
         case broken(Int, Int, connection: UInt64)
         case call(Int)
     }
@@ -108,7 +108,7 @@ package final class SimulatedCluster {
     private func begin(_ index: Int, _ membership: Membership) {
         nodes[index].membership = membership
         nodes[index].state = .running
-        nodes[index].life += 1
+        nodes[index].launch += 1
         nodes[index].inbox = []
         observer?.started(index, in: self)
         step(index, .start)
@@ -186,18 +186,18 @@ package final class SimulatedCluster {
 
     private func perform(_ action: Action) {
         switch action {
-        case .deliver(let message, let from, let to, let number, let life, let size):
-            guard nodes[to].life == life, nodes[to].isUp, connection(from, to)?.number == number else { return }
+        case .deliver(let message, let from, let to, let number, let launch, let size):
+            guard nodes[to].launch == launch, nodes[to].isUp, connection(from, to)?.number == number else { return }
             nodes[to].count(size, sent: false, at: time)
             give(.received(message, from: nodes[from].id), to: to)
         case .wake(let index, let token):
             guard nodes[index].state == .running, nodes[index].wakeToken == token else { return }
             step(index, .wake)
-        case .event(let event, let to, let life):
-            guard nodes[to].life == life else { return }
+        case .event(let event, let to, let launch):
+            guard nodes[to].launch == launch else { return }
             give(event, to: to)
-        case .opened(let first, let second, let lives):
-            guard nodes[first].life == lives.0, nodes[second].life == lives.1 else { return }
+        case .opened(let first, let second, let launches):
+            guard nodes[first].launch == launches.0, nodes[second].launch == launches.1 else { return }
             give(.connected(nodes[first].id, generation: nodes[first].membership.generation), to: second)
         case .broken(let first, let second, let number):
             guard connection(first, second)?.number == number else { return }
@@ -268,7 +268,7 @@ package final class SimulatedCluster {
     }
 
     private func notify(_ node: Int, ofLosing peer: Int, after delay: Int64) {
-        queue.plan(.event(.disconnected(nodes[peer].id), to: node, life: nodes[node].life), at: time + delay)
+        queue.plan(.event(.disconnected(nodes[peer].id), to: node, launch: nodes[node].launch), at: time + delay)
     }
 
     private func send(_ message: Message, from index: Int, to peer: NodeID, at address: NodeAddress?) {
@@ -306,7 +306,7 @@ package final class SimulatedCluster {
         connections[key(index, to)] = connection
         queue.plan(
             .deliver(
-                delivered, from: index, to: to, connection: connection.number, life: nodes[to].life, size: size),
+                delivered, from: index, to: to, connection: connection.number, launch: nodes[to].launch, size: size),
             at: arrival)
     }
 
@@ -336,7 +336,7 @@ package final class SimulatedCluster {
         var connection = open(from, to)
         connection.lastArrival = (time + total, time + total)
         connections[key(from, to)] = connection
-        queue.plan(.opened(from, to, lives: (nodes[from].life, nodes[to].life)), at: time + total)
+        queue.plan(.opened(from, to, launches: (nodes[from].launch, nodes[to].launch)), at: time + total)
         return nil
     }
 
@@ -345,9 +345,9 @@ package final class SimulatedCluster {
     }
 
     private func dial(_ target: DialTarget, at address: NodeAddress, from index: Int) {
-        let life = nodes[index].life
+        let launch = nodes[index].launch
         func answer(_ outcome: DialOutcome, after delay: Int64) {
-            queue.plan(.event(.dialed(target, outcome), to: index, life: life), at: time + delay)
+            queue.plan(.event(.dialed(target, outcome), to: index, launch: launch), at: time + delay)
         }
         guard let to = addresses[address] else { return answer(.timedOut, after: dialTimeout) }
         guard to != index else { return answer(.rejected, after: 500) }

@@ -19,7 +19,7 @@ package final class SimulatedNode {
     package var random: SeededGenerator
     package var state: State = .exited
     /// Counts the processes under this name; what was planned for an earlier one is void.
-    package var life = 0
+    package var launch = 0
     /// This node's clock: what it showed at the start, in microseconds, and how many microseconds a second it is fast.
     package var clockOffset: Int64 = 0
     package var clockDrift: Int64 = 0

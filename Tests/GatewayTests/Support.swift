@@ -66,7 +66,7 @@ final class ScriptedCluster: StartEventSink, GrainCallHandler {
         let end = ContinuousClock.now + request.timeLeft
         if request.grain.type == AccessKeys.type { return try await tellKeys(request, until: end) }
         if request.grain.type == SiloMessage.grainType {
-            let found = ListedGrains(isComplete: !state.withLock { $0.isMoving })
+            let found = FoundGrains(isComplete: !state.withLock { $0.isMoving })
             return GrainCallReply(version: 1, payload: try MessageCoding.encode(found))
         }
         state.withLock { $0.calls += 1 }

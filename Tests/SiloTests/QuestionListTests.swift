@@ -14,7 +14,7 @@ import Testing
         init(pages: Int) { self.pages = pages }
 
         func handle(_ request: GrainCallRequest) async throws(OrchestraError) -> GrainCallReply {
-            guard case .list(let wanted) = try SiloMessage(request) else {
+            guard case .search(let wanted) = try SiloMessage(request) else {
                 throw OrchestraError(.unimplemented, "only lists")
             }
             let call = calls.withLock { calls in
@@ -27,11 +27,11 @@ import Testing
                 [{"id":"\(key)/0","workflowId":"\(key)","step":"send","question":"Send it?","showing":"","group":"clerks",\
                 "since":0,"deadline":0}]
                 """
-            let place = ListGrains.Place(at: Timestamp(millisecondsSinceEpoch: Int64(call)), key: key)
+            let place = GrainSearch.Place(at: Timestamp(millisecondsSinceEpoch: Int64(call)), key: key)
             let grains = (0..<wanted.limit).map { number in
-                ListedGrains.Element(place: place, reply: number == 0 ? question : "[]")
+                FoundGrains.Element(place: place, reply: number == 0 ? question : "[]")
             }
-            let found = ListedGrains(grains: grains, isComplete: true)
+            let found = FoundGrains(grains: grains, isComplete: true)
             return GrainCallReply(version: 1, payload: try MessageCoding.encode(found))
         }
     }

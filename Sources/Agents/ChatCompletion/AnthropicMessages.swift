@@ -72,7 +72,7 @@ struct AnthropicWire: ModelWire {
         let isInstruction = { (message: ChatMessage) in message.role == .system || message.role == .developer }
         let instructions = request.messages.filter(isInstruction).map(\.content)
         if !instructions.isEmpty { body["system"] = .string(instructions.joined(separator: "\n\n")) }
-        body["messages"] = .array(AnthropicWire.turns(request.messages.filter { !isInstruction($0) }))
+        body["messages"] = .array(AnthropicWire.remarks(request.messages.filter { !isInstruction($0) }))
         body["temperature"] = settings.temperature.map(JSONValue.number) ?? body["temperature"]
         body["top_p"] = settings.topP.map(JSONValue.number) ?? body["top_p"]
         if !settings.stopSequences.isEmpty {
@@ -93,20 +93,20 @@ struct AnthropicWire: ModelWire {
         return JSONValue.object(body).jsonBytes
     }
 
-    /// Speakers take turns: the results of tools are what the user says, in one message, before anything else.
-    private static func turns(_ messages: [ChatMessage]) -> [JSONValue] {
-        var turns: [(role: String, content: [JSONValue])] = []
+    /// Speakers alternate: the results of tools are what the user says, in one message, before anything else.
+    private static func remarks(_ messages: [ChatMessage]) -> [JSONValue] {
+        var remarks: [(role: String, content: [JSONValue])] = []
         for message in messages {
             let role = message.role == .assistant ? "assistant" : "user"
             let blocks = blocks(of: message)
             if blocks.isEmpty { continue }
-            if turns.last?.role == role {
-                turns[turns.count - 1].content += blocks
+            if remarks.last?.role == role {
+                remarks[remarks.count - 1].content += blocks
             } else {
-                turns.append((role, blocks))
+                remarks.append((role, blocks))
             }
         }
-        return turns.map { ["role": .string($0.role), "content": .array($0.content)] }
+        return remarks.map { ["role": .string($0.role), "content": .array($0.content)] }
     }
 
     private static func blocks(of message: ChatMessage) -> [JSONValue] {

@@ -41,9 +41,9 @@ extension Kernel {
             switch try loop.next(response) {
             case .finish:
                 return try Kernel.result(response, usage, conversation)
-            case .run(let steps):
-                for step in steps {
-                    conversation.append(try await message(answering: step, catalog, round: loop.round))
+            case .run(let actions):
+                for action in actions {
+                    conversation.append(try await message(answering: action, catalog, round: loop.round))
                 }
             }
         }
@@ -88,12 +88,12 @@ extension Kernel {
             finishReason: response.finishReason, messages: conversation)
     }
 
-    /// Runs one step of the tool loop. A failure becomes a text that the model can react to; only the end of time
+    /// Runs one action of the tool loop. A failure becomes a text that the model can react to; only the end of time
     /// and cancellation end the conversation.
     private func message(
-        answering step: ToolLoop.Step, _ catalog: ToolCatalog?, round: Int
+        answering action: ToolLoop.Action, _ catalog: ToolCatalog?, round: Int
     ) async throws(KernelError) -> ChatMessage {
-        switch step {
+        switch action {
         case .refuse(let call, let reason):
             return ChatMessage(.tool, "Error: \(reason)", toolCallID: call.id)
         case .call(let call):

@@ -10,10 +10,10 @@ struct ToolLoop {
         /// The answer is final.
         case finish
         /// Each of these calls gets one result message, in this order; then ask again.
-        case run([Step])
+        case run([Action])
     }
 
-    enum Step: Equatable {
+    enum Action: Equatable {
         case call(ToolCall)
         /// Do not call; tell the model why.
         case refuse(ToolCall, reason: String)
@@ -74,10 +74,10 @@ struct ToolLoop {
         if round >= choice.maximumRounds {
             closedBecause = "it has asked \(round) times, which is the limit (maximum_rounds)"
         }
-        return .run(wanted.map { step(for: $0) })
+        return .run(wanted.map { action(for: $0) })
     }
 
-    private mutating func step(for call: ToolCall) -> Step {
+    private mutating func action(for call: ToolCall) -> Action {
         let arguments = (try? JSONValue(parsing: call.arguments)) ?? .string(call.arguments)
         let isRepeated = lastCall.map { $0.name == call.name && $0.arguments == arguments } ?? false
         repetitions = isRepeated ? repetitions + 1 : 1
@@ -92,7 +92,7 @@ struct ToolLoop {
         return .call(call)
     }
 
-    private mutating func refuse(_ call: ToolCall, _ reason: String) -> Step {
+    private mutating func refuse(_ call: ToolCall, _ reason: String) -> Action {
         closedBecause = closedBecause ?? reason
         return .refuse(call, reason: "not called: \(reason); answer with what you know")
     }

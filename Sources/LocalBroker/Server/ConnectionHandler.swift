@@ -49,7 +49,7 @@ final class ConnectionHandler: ChannelDuplexHandler {
         limits = core.configuration.limits
     }
 
-    // MARK: Life
+    // MARK: Beginning and end
 
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context

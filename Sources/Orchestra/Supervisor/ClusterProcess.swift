@@ -5,12 +5,12 @@ import UnixSignals
 /// `orchestra up`: runs the processes of a ``ClusterPlan`` until it is told to stop. The shell around ``Supervisor``.
 ///
 /// All of its state belongs to the task that calls ``run()``; threads that watch children, signals and the timer only
-/// put events into a stream. That stream needs no bound: a child yields three events in a life and lives start at
+/// put events into a stream. That stream needs no bound: a child yields three events in a launch and launches come at
 /// intervals, and there is at most one timer.
 final class ClusterProcess {
     private enum Input: Sendable {
         case event(Supervisor.Event)
-        case child(String, life: Int, ChildProcess.Report)
+        case child(String, launch: Int, ChildProcess.Report)
     }
 
     private let plan: ClusterPlan
@@ -19,8 +19,8 @@ final class ClusterProcess {
     private var supervisor: Supervisor
     private var logs: [String: ChildLog] = [:]
     private var processes: [String: ChildProcess] = [:]
-    /// Counts the lives of each child: a report of an earlier life is out of date.
-    private var lives: [String: Int] = [:]
+    /// Counts the launches of each child: a report of an earlier launch is out of date.
+    private var launches: [String: Int] = [:]
     private var failures: [String: String] = [:]
     /// Where children answer for their administration.
     private var admins: [String: String] = [:]
@@ -113,8 +113,8 @@ final class ClusterProcess {
         switch input {
         case .event(let event):
             return event
-        case .child(let name, let life, let report):
-            guard lives[name] == life else { return nil }
+        case .child(let name, let launch, let report):
+            guard launches[name] == launch else { return nil }
             switch report {
             case .said(.ready(let addresses)):
                 admins[name] = addresses["admin"]
@@ -136,14 +136,14 @@ final class ClusterProcess {
         guard let child = plan.children.first(where: { $0.name == name }), let log = logs[name] else {
             preconditionFailure("\(name) is not in the plan")
         }
-        let life = lives[name, default: 0] + 1
-        lives[name] = life
+        let launch = launches[name, default: 0] + 1
+        launches[name] = launch
         failures[name] = nil
         do {
             let process = try ChildProcess.spawn(
                 name: name, arguments: child.arguments, environment: child.environment, log: log
             ) { [yield] report in
-                yield.yield(.child(name, life: life, report))
+                yield.yield(.child(name, launch: launch, report))
             }
             processes[name] = process
             return .spawned(name, pid: process.pid)

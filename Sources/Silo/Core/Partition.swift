@@ -93,7 +93,7 @@ package struct Partition: Sendable {
         return answers
     }
 
-    // MARK: Life
+    // MARK: Beginning and end
 
     private struct Owner: Hashable {
         var silo: String

@@ -14,7 +14,7 @@ package enum SiloMessage: Sendable, Equatable {
     /// Asks what the silo knows of its partitions.
     case describePartitions
     /// Looks for grains, here and, asked by a client, at all other silos.
-    case list(ListGrains)
+    case search(GrainSearch)
     /// This silo shall give all its partitions away, and take no more. It goes on running.
     case drain(silo: String)
 
@@ -22,7 +22,7 @@ package enum SiloMessage: Sendable, Equatable {
     package static let releaseMethod = "Release"
     private static let describeMethod = "DescribePartitions"
     package static let drainMethod = "Drain"
-    private static let listMethod = "List"
+    private static let searchMethod = "List"
 
     /// - Throws: ``OrchestraError`` with `unimplemented` or `invalidArgument` for what no silo says.
     package init(_ request: GrainCallRequest) throws(OrchestraError) {
@@ -30,7 +30,7 @@ package enum SiloMessage: Sendable, Equatable {
         case SiloMessage.releaseMethod:
             self = .release(try MessageCoding.decode(ReleaseRequest.self, from: request.payload))
         case SiloMessage.describeMethod: self = .describePartitions
-        case SiloMessage.listMethod: self = .list(try MessageCoding.decode(ListGrains.self, from: request.payload))
+        case SiloMessage.searchMethod: self = .search(try MessageCoding.decode(GrainSearch.self, from: request.payload))
         case SiloMessage.drainMethod:
             self = .drain(silo: try MessageCoding.decode(String.self, from: request.payload))
         default:
@@ -43,7 +43,7 @@ package enum SiloMessage: Sendable, Equatable {
             switch self {
             case .release(let request): (SiloMessage.releaseMethod, try MessageCoding.encode(request))
             case .describePartitions: (SiloMessage.describeMethod, [])
-            case .list(let wanted): (SiloMessage.listMethod, try MessageCoding.encode(wanted))
+            case .search(let wanted): (SiloMessage.searchMethod, try MessageCoding.encode(wanted))
             case .drain(let silo): (SiloMessage.drainMethod, try MessageCoding.encode(silo))
             }
         return GrainCallRequest(

@@ -97,7 +97,7 @@ actor PartitionRuntime: SiloActor {
     /// There is something new for time to look after.
     func askForTick() { context.time.assumeIsolated { $0.ask() } }
 
-    // MARK: Life
+    // MARK: Beginning and end
 
     /// Follows the partition, and serves it once the silo is nominated, until it is drained or has to be given up. Returns
     /// when everything of it is closed.

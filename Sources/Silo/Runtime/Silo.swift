@@ -500,7 +500,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
         case .release(let release): return try ReleaseReply(isReleased: await partitions.release(release)).reply()
         case .describePartitions:
             return GrainCallReply(version: 0, payload: try MessageCoding.encode(partitionReports))
-        case .list(let wanted): return try await list(wanted, request, partitions)
+        case .search(let wanted): return try await search(wanted, request, partitions)
         case .drain(let silo):
             if silo != configuration.nodeID {
                 let silos = view?.silos.map(\.id) ?? []

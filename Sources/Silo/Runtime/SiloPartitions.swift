@@ -101,7 +101,7 @@ actor SiloPartitions: SiloActor {
 
     private func isCandidate(_ silo: String) -> Bool { candidates.contains { $0.id == silo } }
 
-    // MARK: Life
+    // MARK: Beginning and end
 
     /// Runs partitions as they come, until ``leave(within:)`` has ended and all have been given back.
     func run() async {

@@ -20,7 +20,7 @@ final class TurnExecutor: Sendable {
         /// When the present turn began.
         var turnStart: ContinuousClock.Instant?
         /// Tells the task that works on the job from those that were abandoned.
-        var worker = 0
+        var runner = 0
         var isDone = false
         var runsInQueue = true
     }
@@ -34,17 +34,17 @@ final class TurnExecutor: Sendable {
         /// Jobs that need a task of their own.
         var own: Deque<Int> = []
         var ownRunning = 0
-        var queueWorker = 0
+        var queueRunner = 0
         var remaining = 0
-        var lastWorker = 0
+        var lastRunner = 0
         var waiter: (@Sendable ([GrainJob]) -> Void)?
         /// When turns were looked at last.
         var lookedAt: ContinuousClock.Instant?
         var tasks: [Int: Task<Void, Never>] = [:]
         var abandoned = 0
 
-        func isCurrent(_ worker: Int, _ index: Int) -> Bool {
-            slots.indices.contains(index) && slots[index].worker == worker && !slots[index].isDone
+        func isCurrent(_ runner: Int, _ index: Int) -> Bool {
+            slots.indices.contains(index) && slots[index].runner == runner && !slots[index].isDone
         }
     }
 
@@ -125,10 +125,10 @@ final class TurnExecutor: Sendable {
     }
 
     private func abandon(_ index: Int, _ state: inout State) {
-        let worker = state.slots[index].worker
-        state.tasks[worker]?.cancel()
+        let runner = state.slots[index].runner
+        state.tasks[runner]?.cancel()
         state.abandoned += 1
-        state.slots[index].worker = 0
+        state.slots[index].runner = 0
         state.slots[index].turnStart = nil
         state.jobs[index].abandonTurn()
         if state.slots[index].runsInQueue {
@@ -147,21 +147,21 @@ final class TurnExecutor: Sendable {
     }
 
     private func startQueue(_ state: inout State) {
-        state.lastWorker += 1
-        let worker = state.lastWorker
-        state.queueWorker = worker
-        state.tasks[worker] = Task(executorPreference: executor) { await self.workQueue(worker) }
+        state.lastRunner += 1
+        let runner = state.lastRunner
+        state.queueRunner = runner
+        state.tasks[runner] = Task(executorPreference: executor) { await self.workQueue(runner) }
     }
 
     private func startOwn(_ state: inout State) {
         while state.ownRunning < concurrency, let index = state.own.popFirst() {
-            state.lastWorker += 1
-            let worker = state.lastWorker
+            state.lastRunner += 1
+            let runner = state.lastRunner
             state.ownRunning += 1
-            state.slots[index].worker = worker
+            state.slots[index].runner = runner
             let job = state.jobs[index]
-            state.tasks[worker] = Task(executorPreference: executor) {
-                await self.work(on: index, job, worker)
+            state.tasks[runner] = Task(executorPreference: executor) {
+                await self.work(on: index, job, runner)
             }
         }
     }
@@ -173,31 +173,31 @@ final class TurnExecutor: Sendable {
         return Finished(waiter: waiter, jobs: state.jobs)
     }
 
-    // MARK: Workers
+    // MARK: Runners
 
-    private func workQueue(_ worker: Int) async {
-        while let (index, start) = nextInQueue(worker) {
+    private func workQueue(_ runner: Int) async {
+        while let (index, start) = nextInQueue(runner) {
             var job = start
-            let isFinished = job.runImmediately { self.keep($0, at: index, worker) }
-            settle(index, &job, worker, isFinished: isFinished)
+            let isFinished = job.runImmediately { self.keep($0, at: index, runner) }
+            settle(index, &job, runner, isFinished: isFinished)
         }
-        end(worker)
+        end(runner)
     }
 
-    private func work(on index: Int, _ start: GrainJob, _ worker: Int) async {
+    private func work(on index: Int, _ start: GrainJob, _ runner: Int) async {
         var job = start
-        await job.run(beforeTurn: { self.keep($0, at: index, worker) }) { pause in
+        await job.run(beforeTurn: { self.keep($0, at: index, runner) }) { pause in
             // Cancelled when the turn is abandoned; then nobody waits for what follows.
             try? await clocks.sleep(pause)
         }
-        settle(index, &job, worker, isFinished: true)
-        end(worker)
+        settle(index, &job, runner, isFinished: true)
+        end(runner)
     }
 
-    private func nextInQueue(_ worker: Int) -> (Int, GrainJob)? {
+    private func nextInQueue(_ runner: Int) -> (Int, GrainJob)? {
         state.withLock { state in
-            guard state.queueWorker == worker, let index = state.queue.popFirst() else { return nil }
-            state.slots[index].worker = worker
+            guard state.queueRunner == runner, let index = state.queue.popFirst() else { return nil }
+            state.slots[index].runner = runner
             return (index, state.jobs[index])
         }
     }
@@ -205,22 +205,22 @@ final class TurnExecutor: Sendable {
     /// - Parameter job: as it stands; `nil` if that is how it was taken.
     /// - Returns: when the turn that now begins will be abandoned.
     @discardableResult
-    private func keep(_ job: GrainJob?, at index: Int, _ worker: Int) -> ContinuousClock.Instant {
+    private func keep(_ job: GrainJob?, at index: Int, _ runner: Int) -> ContinuousClock.Instant {
         let start = clocks.monotonic()
         state.withLock { state in
-            guard state.isCurrent(worker, index) else { return }
+            guard state.isCurrent(runner, index) else { return }
             if let job { state.jobs[index] = job }
             state.slots[index].turnStart = start
         }
         return start.advanced(by: turnTime)
     }
 
-    private func settle(_ index: Int, _ job: inout GrainJob, _ worker: Int, isFinished: Bool) {
+    private func settle(_ index: Int, _ job: inout GrainJob, _ runner: Int, isFinished: Bool) {
         let finished = state.withLock { state -> Finished? in
-            guard state.isCurrent(worker, index) else { return nil }
+            guard state.isCurrent(runner, index) else { return nil }
             // No copy, and what was there ends outside the lock.
             swap(&state.jobs[index], &job)
-            state.slots[index].worker = 0
+            state.slots[index].runner = 0
             if !state.slots[index].runsInQueue { state.ownRunning -= 1 }
             state.slots[index].runsInQueue = false
             if isFinished {
@@ -236,9 +236,9 @@ final class TurnExecutor: Sendable {
         finished?.resume()
     }
 
-    private func end(_ worker: Int) {
+    private func end(_ runner: Int) {
         state.withLock { state in
-            let task = state.tasks.removeValue(forKey: worker)
+            let task = state.tasks.removeValue(forKey: runner)
             if task?.isCancelled == true { state.abandoned -= 1 }
         }
     }

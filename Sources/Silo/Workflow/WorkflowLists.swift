@@ -86,9 +86,9 @@ extension OrchestraClient {
         named name: String? = nil, _ statuses: Set<WorkflowSnapshot.Status> = [], since: Timestamp? = nil,
         limit: Int = 50, after: String? = nil, deadline: Duration = .seconds(10)
     ) async throws(OrchestraError) -> WorkflowList {
-        var wanted = ListGrains(WorkflowGrain.type, query: GetSummary.name, limit: limit)
+        var wanted = GrainSearch(WorkflowGrain.type, query: GetSummary.name, limit: limit)
         (wanted.name, wanted.statuses, wanted.since) = (name, statuses.map(\.rawValue).sorted(), since)
-        let (workflows, next, isIncomplete) = try await list(wanted, WorkflowSnapshot.self, after, deadline)
+        let (workflows, next, isIncomplete) = try await search(wanted, WorkflowSnapshot.self, after, deadline)
         return WorkflowList(workflows: workflows, next: next, isIncomplete: isIncomplete)
     }
 
@@ -112,13 +112,13 @@ extension OrchestraClient {
     ) async throws(OrchestraError) -> QuestionList {
         // Whoever answers for no group would have everything looked through for nothing.
         if groups?.isEmpty == true { return QuestionList(questions: [], next: nil, isIncomplete: false) }
-        var wanted = ListGrains(WorkflowGrain.type, query: GetQuestions.name, limit: limit)
+        var wanted = GrainSearch(WorkflowGrain.type, query: GetQuestions.name, limit: limit)
         (wanted.asks, wanted.isOldestFirst) = (true, true)
         let end = ContinuousClock.now + deadline
         var found = QuestionList(questions: [], next: after, isIncomplete: false)
         repeat {
             do throws(OrchestraError) {
-                let (questions, next, isIncomplete) = try await list(wanted, [Question].self, found.next, end - .now)
+                let (questions, next, isIncomplete) = try await search(wanted, [Question].self, found.next, end - .now)
                 found.questions += questions.flatMap(\.self).filter { groups?.contains($0.group) ?? true }
                 (found.next, found.isIncomplete) = (next, found.isIncomplete || isIncomplete)
             } catch {
@@ -130,20 +130,20 @@ extension OrchestraClient {
         return found
     }
 
-    private func list<Element: Decodable>(
-        _ wanted: ListGrains, _: Element.Type, _ after: String?, _ deadline: Duration
+    private func search<Element: Decodable>(
+        _ wanted: GrainSearch, _: Element.Type, _ after: String?, _ deadline: Duration
     ) async throws(OrchestraError) -> (elements: [Element], next: String?, isIncomplete: Bool) {
         var wanted = wanted
         wanted.tenant = tenant
         if let after {
-            guard let place = ListGrains.Place(cursor: after) else {
+            guard let place = GrainSearch.Place(cursor: after) else {
                 throw OrchestraError(
                     .invalidArgument, "no list ended at \"\(after)\"", nextStep: "use `next` of the list before")
             }
             wanted.after = place
         }
-        let reply = try await handler.handle(SiloMessage.list(wanted).request(timeLeft: deadline))
-        let found = try MessageCoding.decodeReply(ListedGrains.self, to: "a list", from: reply.payload)
+        let reply = try await handler.handle(SiloMessage.search(wanted).request(timeLeft: deadline))
+        let found = try MessageCoding.decodeReply(FoundGrains.self, to: "a list", from: reply.payload)
         var elements: [Element] = []
         for case let reply? in found.grains.map(\.reply) {
             elements.append(try MessageCoding.decodeReply(Element.self, to: wanted.query, from: Bytes(reply.utf8)))
@@ -153,7 +153,7 @@ extension OrchestraClient {
     }
 }
 
-extension ListGrains.Place {
+extension GrainSearch.Place {
     /// As it is told to clients.
     fileprivate var cursor: String { "\(at.millisecondsSinceEpoch).\(key)" }
 

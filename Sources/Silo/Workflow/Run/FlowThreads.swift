@@ -12,7 +12,7 @@ final class FlowThreads: @unchecked Sendable {
     /// So many functions may compute at a time.
     private static let maximumCount = max(4, ProcessInfo.processInfo.activeProcessorCount)
 
-    private final class Worker {
+    private final class Runner {
         var run: FlowRun?
         var since = ContinuousClock.now
         /// Its function does not come back: nothing is given to it any more.
@@ -21,7 +21,7 @@ final class FlowThreads: @unchecked Sendable {
 
     private let condition = NSCondition()
     private var ready: Deque<(run: FlowRun, since: ContinuousClock.Instant)> = []
-    private var workers: [Worker] = []
+    private var runners: [Runner] = []
     /// Runs that are ready or run, without those whose threads are lost.
     private var busy = 0
     private var watchSleeps = false
@@ -30,7 +30,7 @@ final class FlowThreads: @unchecked Sendable {
 
     func add(_ run: FlowRun) {
         let wakesWatch = condition.withLock {
-            if workers.isEmpty {
+            if runners.isEmpty {
                 for _ in 0..<FlowThreads.count { start() }
                 begin("workflow-watch") { [self] in watch() }
             }
@@ -44,9 +44,9 @@ final class FlowThreads: @unchecked Sendable {
     }
 
     private func start() {
-        nonisolated(unsafe) let worker = Worker()
-        workers.append(worker)
-        begin("workflows") { [self] in serve(worker) }
+        nonisolated(unsafe) let runner = Runner()
+        runners.append(runner)
+        begin("workflows") { [self] in serve(runner) }
     }
 
     private func begin(_ name: String, _ body: @escaping @Sendable () -> Void) {
@@ -55,21 +55,21 @@ final class FlowThreads: @unchecked Sendable {
         thread.start()
     }
 
-    private func serve(_ worker: Worker) {
-        while let run = take(worker) {
+    private func serve(_ runner: Runner) {
+        while let run = take(runner) {
             run.drain()
             condition.withLock {
-                worker.run = nil
-                if !worker.isLost { busy -= 1 }
+                runner.run = nil
+                if !runner.isLost { busy -= 1 }
             }
         }
     }
 
-    private func take(_ worker: Worker) -> FlowRun? {
+    private func take(_ runner: Runner) -> FlowRun? {
         condition.withLock {
-            while !worker.isLost, ready.isEmpty { condition.wait() }
-            guard !worker.isLost, let (run, _) = ready.popFirst() else { return nil }
-            (worker.run, worker.since) = (run, .now)
+            while !runner.isLost, ready.isEmpty { condition.wait() }
+            guard !runner.isLost, let (run, _) = ready.popFirst() else { return nil }
+            (runner.run, runner.since) = (run, .now)
             return run
         }
     }
@@ -92,18 +92,18 @@ final class FlowThreads: @unchecked Sendable {
     private func takeLate() -> (running: [FlowRun], queued: [FlowRun]) {
         condition.withLock {
             let limit = ContinuousClock.now - FlowThreads.patience
-            let late = workers.filter { $0.run != nil && $0.since < limit }
+            let late = runners.filter { $0.run != nil && $0.since < limit }
             // After a takeover there may be many long replays: more threads than processors would not bring them on.
             let stuck = late.filter { $0.run?.isLearning == false }
-            workers.removeAll { worker in stuck.contains { $0 === worker } }
-            for worker in stuck {
-                worker.isLost = true
+            runners.removeAll { runner in stuck.contains { $0 === runner } }
+            for runner in stuck {
+                runner.isLost = true
                 busy -= 1
                 start()
             }
             // But two of them shall not hold up all others.
-            let isHeldUp = late.count - stuck.count == workers.count && !ready.isEmpty
-            if isHeldUp, workers.count < FlowThreads.maximumCount { start() }
+            let isHeldUp = late.count - stuck.count == runners.count && !ready.isEmpty
+            if isHeldUp, runners.count < FlowThreads.maximumCount { start() }
             // They keep their places. A turn has two seconds in all.
             let queued = ready.prefix { $0.since < limit - FlowThreads.patience * 4 }.map(\.run)
             return (late.compactMap(\.run), queued)

@@ -1,13 +1,13 @@
 import OrchestraCore
 import OrchestraPlacement
 
-/// Lists of grains, over all silos.
+/// Searches for grains, over all silos.
 extension Silo {
-    /// How long the others may take: one that is gone shall not hold up the list.
+    /// How long the others may take: one that is gone shall not hold up the search.
     private static let patience = Duration.seconds(2)
 
-    @concurrent nonisolated func list(
-        _ wanted: ListGrains, _ request: GrainCallRequest, _ partitions: SiloPartitions
+    @concurrent nonisolated func search(
+        _ wanted: GrainSearch, _ request: GrainCallRequest, _ partitions: SiloPartitions
     ) async throws(OrchestraError) -> GrainCallReply {
         guard (1...1_000).contains(wanted.limit) else {
             throw OrchestraError(.invalidArgument, "a list of \(wanted.limit) grains", nextStep: "ask for 1 to 1,000")
@@ -15,27 +15,27 @@ extension Silo {
         let others = wanted.isEverywhere ? await partitions.otherSilos : []
         var own = wanted
         own.isEverywhere = false
-        let question = try SiloMessage.list(own).request(timeLeft: min(request.timeLeft, Silo.patience))
-        let answers = await withTaskGroup(of: ListedGrains?.self) { group in
-            group.addTask { await self.list(wanted, partitions, within: question.timeLeft) }
+        let question = try SiloMessage.search(own).request(timeLeft: min(request.timeLeft, Silo.patience))
+        let answers = await withTaskGroup(of: FoundGrains?.self) { group in
+            group.addTask { await self.search(wanted, partitions, within: question.timeLeft) }
             for silo in others {
                 group.addTask {
                     guard let reply = try? await self.network?.send(question, to: silo) else { return nil }
-                    return try? MessageCoding.decode(ListedGrains.self, from: reply.payload)
+                    return try? MessageCoding.decode(FoundGrains.self, from: reply.payload)
                 }
             }
             return await group.reduce(into: []) { $0.append($1) }
         }
-        var found = ListedGrains()
+        var found = FoundGrains()
         for case let answer? in answers { found.merge(answer, wanted) }
         found.isComplete = found.partitions.count == Int(configuration.partitionCount)
         return GrainCallReply(version: 0, payload: try MessageCoding.encode(found))
     }
 
-    private nonisolated func list(
-        _ wanted: ListGrains, _ partitions: SiloPartitions, within timeLeft: Duration
-    ) async -> ListedGrains {
-        var (places, found): ([ListGrains.Place], ListedGrains) = ([], ListedGrains())
+    private nonisolated func search(
+        _ wanted: GrainSearch, _ partitions: SiloPartitions, within timeLeft: Duration
+    ) async -> FoundGrains {
+        var (places, found): ([GrainSearch.Place], FoundGrains) = ([], FoundGrains())
         for runtime in await partitions.runtimes {
             guard let some = await runtime.places(wanted) else { continue }
             found.partitions.insert(runtime.number)
@@ -57,7 +57,7 @@ extension Silo {
                     found.partitions.remove(partitioner.partition(of: grain))
                 }
             }
-            found.grains.append(ListedGrains.Element(place: place, reply: reply))
+            found.grains.append(FoundGrains.Element(place: place, reply: reply))
         }
         return found
     }
@@ -65,7 +65,7 @@ extension Silo {
 
 extension PartitionRuntime {
     /// `nil` if the partition is not served.
-    fileprivate func places(_ wanted: ListGrains) -> [ListGrains.Place]? {
+    fileprivate func places(_ wanted: GrainSearch) -> [GrainSearch.Place]? {
         partition.isServing ? wanted.places(in: partition.state) : nil
     }
 }

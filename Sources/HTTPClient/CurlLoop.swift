@@ -3,7 +3,7 @@ import OrchestraCCurl
 import Synchronization
 
 /// The thread that owns libcurl's multi handle. Everybody else leaves commands in its inbox and wakes it.
-final class CurlWorker: @unchecked Sendable {
+final class CurlLoop: @unchecked Sendable {
     // Unchecked because of `active`, `spare` and the easy handles: only the thread touches them. The multi handle is
     // used elsewhere only for `curl_multi_wakeup`, under the inbox's lock and never after the thread has ended.
     private enum Command {
@@ -32,11 +32,11 @@ final class CurlWorker: @unchecked Sendable {
     private static let isInitialized: Bool = curl_global_init(Int(CURL_GLOBAL_DEFAULT)) == CURLE_OK
 
     init(_ configuration: HTTPClient.Configuration) {
-        precondition(CurlWorker.isInitialized, "libcurl cannot be initialised")
+        precondition(CurlLoop.isInitialized, "libcurl cannot be initialised")
         guard let multi = curl_multi_init() else { preconditionFailure("libcurl is out of memory") }
         self.configuration = configuration
         self.multi = multi
-        noProxy = CurlWorker.noProxy(ProcessInfo.processInfo.environment)
+        noProxy = CurlLoop.noProxy(ProcessInfo.processInfo.environment)
         ccurl_multi_set_long(multi, CURLMOPT_MAX_HOST_CONNECTIONS, configuration.maximumConnectionsPerHost)
         ccurl_multi_set_long(multi, CURLMOPT_MAXCONNECTS, 4 * configuration.maximumConnectionsPerHost)
     }
@@ -127,7 +127,7 @@ final class CurlWorker: @unchecked Sendable {
         case .cancel(let transfer):
             guard let handle = transfer.handle else { return }
             remove(handle)
-            transfer.fail(CurlWorker.cancelled(transfer))
+            transfer.fail(CurlLoop.cancelled(transfer))
         case .resume(let transfer):
             if let handle = transfer.handle { curl_easy_pause(handle, CURLPAUSE_CONT) }
         }
@@ -136,7 +136,7 @@ final class CurlWorker: @unchecked Sendable {
     private func begin(_ transfer: Transfer) {
         guard !transfer.isCancelled.load(ordering: .acquiring) else {
             release(1)
-            return transfer.fail(CurlWorker.cancelled(transfer))
+            return transfer.fail(CurlLoop.cancelled(transfer))
         }
         guard let handle = spare.popLast() ?? curl_easy_init() else {
             release(1)

@@ -2,8 +2,8 @@ package import OrchestraCore
 import OrchestraRecords
 
 /// Looks for grains by what they have in their envelopes (``GrainListing``), and asks each of them a query.
-package struct ListGrains: Sendable, Equatable, Codable {
-    /// Where a grain stands in the list.
+package struct GrainSearch: Sendable, Equatable, Codable {
+    /// Where a grain stands among those found.
     package struct Place: Sendable, Hashable, Codable, Comparable {
         package var at: Timestamp
         package var key: String
@@ -22,7 +22,7 @@ package struct ListGrains: Sendable, Equatable, Codable {
     package var since: Timestamp?
     /// Whose they are; `nil`: anybody's.
     package var tenant: Tenant?
-    /// The list goes on behind this one.
+    /// The search goes on behind this one.
     package var after: Place?
     package var limit: Int
     /// Whether the silo that is asked shall ask all others.
@@ -65,9 +65,9 @@ package struct ListGrains: Sendable, Equatable, Codable {
 }
 
 /// What was found.
-package struct ListedGrains: Sendable, Equatable, Codable {
+package struct FoundGrains: Sendable, Equatable, Codable {
     package struct Element: Sendable, Equatable, Codable {
-        package var place: ListGrains.Place
+        package var place: GrainSearch.Place
         /// The reply to the query: JSON. `nil`: the grain has gone meanwhile, or cannot be read.
         package var reply: String?
     }
@@ -79,7 +79,7 @@ package struct ListedGrains: Sendable, Equatable, Codable {
     package var isComplete = false
 
     /// Adds what another silo has found.
-    mutating func merge(_ other: ListedGrains, _ wanted: ListGrains) {
+    mutating func merge(_ other: FoundGrains, _ wanted: GrainSearch) {
         let known = Set(grains.map(\.place.key))
         grains += other.grains.filter { !known.contains($0.place.key) }
         grains.sort { wanted.isOrdered($0.place, $1.place) }
