@@ -168,17 +168,17 @@ public struct Conversation: Workflow {
 
     /// Each call gets its result, whatever happens: providers refuse a conversation without.
     private func take(
-        _ steps: [ToolLoop.Step], _ plans: [ModelReply.Plan], _ round: Int, of message: String, _ flow: Flow
+        _ actions: [ToolLoop.Action], _ plans: [ModelReply.Plan], _ round: Int, of message: String, _ flow: Flow
     ) async throws -> [ConversationEntry] {
         try await withThrowingTaskGroup(of: (Int, ConversationEntry).self) { group in
-            for (index, step) in steps.enumerated() {
+            for (index, action) in actions.enumerated() {
                 group.addTask {
-                    switch step {
+                    switch action {
                     case .refuse(let call, let reason):
                         return (index, .init(message: ChatMessage(.tool, "Error: \(reason)", toolCallID: call.id)))
                     case .call(let call):
                         let tool = Conversation.stepName(of: call.name)
-                        let name = steps.count == 1 ? "\(tool) \(round)" : "\(tool) \(round).\(index + 1)"
+                        let name = actions.count == 1 ? "\(tool) \(round)" : "\(tool) \(round).\(index + 1)"
                         let (text, usage) =
                             if let colleague = plans[index].colleague {
                                 try await self.consult(colleague, call, plans[index], name, flow)
