@@ -15,12 +15,13 @@ import Testing
         let endings = Locked<[EventLogError]>([])
         let committed = Locked<[TransactionBatch]>([])
 
-        init() {
+        init(patience: Duration = .zero) {
             var logger = Logger(label: "test")
             logger.logLevel = .critical
             let (log, committed) = (log, committed)
             lane = TransactionLane(
-                logger: logger, on: QueueExecutor.tests, didCommit: { batch in committed.use { $0.append(batch) } }
+                logger: logger, on: QueueExecutor.tests, patience: patience,
+                didCommit: { batch in committed.use { $0.append(batch) } }
             ) {
                 log.makeProducer("silo-1")
             }
@@ -91,6 +92,30 @@ import Testing
             let outcomes = try await bench.commitTogether(sinks)
             #expect(outcomes.allSatisfy { $0 == nil })
             #expect(bench.log.commits.map(\.records.count) == [1, 8])
+        }
+    }
+
+    @Test func aSmallTransactionWaitsForABatchInTheMaking() async throws {
+        try await Bench(patience: .seconds(600)).run { bench in
+            let (quick, slow, idle) = (try await bench.sink(), try await bench.sink(), try await bench.sink())
+            bench.lane.use { _ in for sink in [slow, idle] { sink.announce(isBusy: true) } }
+            async let first: Void = quick.commit(bench.batch(0))
+            async let second: Void = slow.commit(bench.batch(1))
+            try await eventually("both wait") { bench.lane.use { $0.queuedCommits } == 2 }
+            // Its turns have changed nothing.
+            bench.lane.use { _ in idle.announce(isBusy: false) }
+            _ = try await (first, second)
+            #expect(bench.log.commits.map(\.records.count) == [2])
+        }
+    }
+
+    @Test(arguments: [(Duration.milliseconds(10), 1), (.seconds(600), 100)])
+    func aSlowTurnHoldsUpNoTransactionForLongAndNoLargeOne(patience: Duration, records: Int) async throws {
+        try await Bench(patience: patience).run { bench in
+            let (quick, stuck) = (try await bench.sink(), try await bench.sink())
+            bench.lane.use { _ in stuck.announce(isBusy: true) }
+            try await quick.commit(.merged(Array(repeating: bench.batch(0), count: records)))
+            #expect(bench.log.commits.map(\.records.count) == [records])
         }
     }
 

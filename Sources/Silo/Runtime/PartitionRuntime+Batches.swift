@@ -148,7 +148,7 @@ extension PartitionRuntime {
         }
         askForTick()
         if batch.fits(in: PartitionRuntime.smallSize) { return await runTurns(of: batch, basis) }
-        return await aside { await self.runTurns(of: batch, basis) }
+        return await executor.aside { await self.runTurns(of: batch, basis) }
     }
 
     private nonisolated func runTurns(of batch: Batch, _ basis: Partition.Basis) async -> Outcome {

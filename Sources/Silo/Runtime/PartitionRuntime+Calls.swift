@@ -121,12 +121,14 @@ extension PartitionRuntime {
                     hasReadEnds = true
                     continue
                 }
-                let find: @Sendable () async -> Result<GrainCallReply?, OrchestraError> = { [request] in
-                    let elements = record.flatMap { reading?.read(lists, request.grain, $0) } ?? []
-                    if let reading, request.method == ReadElements.name { return reading.answer(record, elements) }
-                    return await self.answer(request, kind, record, live, elements)
-                }
-                let answer = isQuick(request, record, lists) ? await find() : await aside(find)
+                let answer =
+                    if isQuick(request, record, lists) {
+                        await answer(request, kind, reading, record, live, lists)
+                    } else {
+                        await executor.aside { [request] in
+                            await self.answer(request, kind, reading, record, live, lists)
+                        }
+                    }
                 // Looked at after the state: until now, nobody else has changed it.
                 guard hasLease(in: epoch) else {
                     try await waitForLease(request, deadline)
@@ -183,9 +185,11 @@ extension PartitionRuntime {
 
     /// `nil` if the grain has no answer yet.
     private nonisolated func answer(
-        _ request: GrainCallRequest, _ kind: any DurableKind, _ record: GrainStateRecord?, _ live: (any Grain)?,
-        _ elements: [Bytes]
+        _ request: GrainCallRequest, _ kind: any DurableKind, _ reading: ReadElements?, _ record: GrainStateRecord?,
+        _ live: (any Grain)?, _ lists: ListStore
     ) async -> Result<GrainCallReply?, OrchestraError> {
+        let elements = record.flatMap { reading?.read(lists, request.grain, $0) } ?? []
+        if let reading, request.method == ReadElements.name { return reading.answer(record, elements) }
         let version = UInt64(clamping: record?.version ?? 0)
         do {
             let grain = if let record { try await decoded(request.grain, kind, record, live) } else { kind.initial() }

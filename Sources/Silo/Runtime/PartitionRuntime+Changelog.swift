@@ -11,7 +11,7 @@ extension PartitionRuntime {
 
     /// Waits for the next records and reads them. A cancelled task that has taken records finishes with them, unless it
     /// has to wait for the registry.
-    @concurrent nonisolated func nextPage(of changelog: any IntakeSource) async throws -> ChangelogPage {
+    nonisolated func nextPage(of changelog: any IntakeSource) async throws -> ChangelogPage {
         var page = ChangelogPage()
         for event in try await changelog.next(maximumRecords: PartitionRuntime.pageSize) {
             page.bytes += event.size

@@ -78,7 +78,7 @@ extension PartitionRuntime {
     /// - Returns: how many bytes it was.
     @discardableResult
     private func readPage(_ changelog: any IntakeSource) async throws -> Int {
-        let page = try await nextPage(of: changelog)
+        let page = try await executor.aside { try await self.nextPage(of: changelog) }
         partition.take(page, at: context.clocks.monotonic())
         let interval = PartitionRuntime.reportInterval
         if let reading = partition.reading, reading.count / interval > (reading.count - page.count) / interval {

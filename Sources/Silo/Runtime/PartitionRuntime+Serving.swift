@@ -65,14 +65,18 @@ extension PartitionRuntime {
     // MARK: Loop
 
     private func loop(_ producer: any TransactionSink) async -> PartitionLifecycle.Event {
+        defer { producer.announce(isBusy: false) }
         while true {
             if Task.isCancelled { drain() }
             let next = partition.next(at: now)
             room.notify()
             switch next {
-            case .wait: await work.wait()
+            case .wait:
+                producer.announce(isBusy: false)
+                await work.wait()
             case .end(let event): return event
             case .run(let batch):
+                producer.announce(isBusy: true)
                 if let error = await run(batch, producer) { return .failed(error) }
             }
         }

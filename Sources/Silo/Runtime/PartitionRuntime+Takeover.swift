@@ -212,7 +212,7 @@ extension PartitionRuntime {
                 "offsets that have been deleted unread are passed over",
                 metadata: ["topic": "\(topic)", "from": "\(next)", "to": "\(start - 1)"])
         }
-        await restored.finishRestoreAside()
+        await restored.change(beside: executor) { $0.finishRestore() }
         partition.install(restored, at: starts, ends: watermarks.mapValues(\.high))
         return records
     }

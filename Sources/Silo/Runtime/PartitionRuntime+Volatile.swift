@@ -50,7 +50,8 @@ extension PartitionRuntime {
                 try await waitForLease(request, epoch, deadline)
                 let now = context.clocks.monotonic()
                 if let found = try look(request, kind, at: now, in: epoch) {
-                    return try await aside { () throws(OrchestraError) in try self.query(request, kind, found) }
+                    return try await executor.aside { () throws(OrchestraError) in try self.query(request, kind, found)
+                    }
                 }
                 let wait = try partition.wait(volatile: request, until: deadline)
                 askForTick()

@@ -3,6 +3,7 @@ import Metrics
 import OrchestraCore
 import OrchestraEventLog
 import OrchestraRecords
+import Synchronization
 
 /// Runs one partition on one silo: follows its changelog as a standby, takes it over once the silo is nominated, serves
 /// it, and gives it back.
@@ -13,7 +14,7 @@ import OrchestraRecords
 /// can be started, drained and closed by itself.
 actor PartitionRuntime: SiloActor {
     /// So many bytes are decoded on the executor: that takes about as long as changing threads twice.
-    static let smallSize = 8 << 10
+    static let smallSize = 16 << 10
 
     let executor: any SerialExecutor
     let number: Int32
@@ -191,7 +192,7 @@ actor PartitionRuntime: SiloActor {
     private func letGo() async {
         hasClaimed = false
         var state = partition.forget()
-        await state.dropAside()
+        await state.change(beside: executor) { $0 = $0.emptied() }
         await changelog.take()?.close()
         await producer.take()?.close()
     }
@@ -220,11 +221,18 @@ actor PartitionRuntime: SiloActor {
     }
 }
 
-/// What takes as long as a state is large is not done on the silo's executor.
 extension PartitionState {
-    @concurrent mutating func dropAside() async { self = emptied() }
-
-    @concurrent mutating func finishRestoreAside() async { finishRestore() }
+    /// What takes as long as a state is large is not done on the silo's executor.
+    mutating func change(beside executor: any SerialExecutor, _ body: @Sendable (inout PartitionState) -> Void) async {
+        // Moved, not copied: whoever lets go of it last frees it.
+        let moved = Mutex(exchange(&self, with: emptied()))
+        self = await executor.aside {
+            moved.withLock { state in
+                body(&state)
+                return state
+            }
+        }
+    }
 }
 
 extension EventLogError {

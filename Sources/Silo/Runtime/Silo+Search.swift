@@ -6,7 +6,7 @@ extension Silo {
     /// How long the others may take: one that is gone shall not hold up the search.
     private static let patience = Duration.seconds(2)
 
-    @concurrent nonisolated func search(
+    nonisolated func search(
         _ wanted: GrainSearch, _ request: GrainCallRequest, _ partitions: SiloPartitions
     ) async throws(OrchestraError) -> GrainCallReply {
         guard (1...1_000).contains(wanted.limit) else {

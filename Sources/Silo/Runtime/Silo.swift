@@ -108,9 +108,11 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
 
     /// - Parameter shutdown: returns when the silo shall give its partitions away and end; throws when it is cancelled.
     package func run(until shutdown: @escaping @Sendable () async throws -> Void) async throws {
-        let log = try await aside { try self.connect() }
+        let log = try await executor.aside { try self.connect() }
         do {
-            if try await prepare(log, until: shutdown) { try await serve(log, until: shutdown) }
+            if try await prepare(log, until: shutdown) {
+                try await withTaskExecutorPreference(executor.forTasks) { try await serve(log, until: shutdown) }
+            }
         } catch {
             failure = OrchestraError(.unavailable, "the silo could not start", cause: error)
             await log.close()
@@ -266,10 +268,11 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
             catalog.inputTopics.contains(Topics.agentTasks)
             ? nil : TaskSpread(topic: Topics.agentTasks, partitionCount: configuration.partitionCount)
         return TransactionLane(
-            logger: logger, on: executor, clocks: configuration.clocks, spread: spread,
+            logger: logger, on: executor, clocks: configuration.clocks, patience: configuration.commitPatience,
+            spread: spread,
             didCommit: { batch in groupOffsets.assumeIsolated { $0.note(batch.offsets) } },
-            makeProducer: { () async throws(EventLogError) in
-                try await aside { () throws(EventLogError) in try log.makeProducer(id) }
+            makeProducer: { [executor] () async throws(EventLogError) in
+                try await executor.aside { () throws(EventLogError) in try log.makeProducer(id) }
             })
     }
 
@@ -351,7 +354,9 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
             group.addTask { await self.reportReadiness() }
             // Time goes on until the last partition has ended, also if this task is cancelled: a turn that hangs is given up by
             // its time only.
-            let ticks = Task(executorPreference: configuration.taskExecutor) { try await time.run(partitions, lease) }
+            let ticks = Task(executorPreference: configuration.taskExecutor ?? executor.forTasks) {
+                try await time.run(partitions, lease)
+            }
             await withTaskGroup(of: Void.self) { serving in
                 serving.addTask { await self.leave(partitions, after: shutdown) }
                 await partitions.run()
@@ -500,7 +505,10 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
         case .release(let release): return try ReleaseReply(isReleased: await partitions.release(release)).reply()
         case .describePartitions:
             return GrainCallReply(version: 0, payload: try MessageCoding.encode(partitionReports))
-        case .search(let wanted): return try await search(wanted, request, partitions)
+        case .search(let wanted):
+            return try await executor.aside { () async throws(OrchestraError) in
+                try await self.search(wanted, request, partitions)
+            }
         case .drain(let silo):
             if silo != configuration.nodeID {
                 let silos = view?.silos.map(\.id) ?? []

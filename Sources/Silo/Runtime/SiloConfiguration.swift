@@ -48,6 +48,8 @@ package struct SiloConfiguration: Sendable {
     /// How late deadlines, timers and the lease may be looked at; heartbeats and the placement five times as late.
     /// Default: 20 ms.
     package var tick = Duration.milliseconds(20)
+    /// How long a transaction waits for partitions whose turns are under way.
+    package var commitPatience = Duration.milliseconds(5)
     /// A number from 0 to 1 that spreads the repetitions of calls. Default: random.
     package var random: @Sendable () -> Double = { .random(in: 0...1) }
     /// Where the silo decides: see ``SiloActor``. Default: a queue of its own.

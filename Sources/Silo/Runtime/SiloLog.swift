@@ -6,8 +6,14 @@ package import OrchestraEventLog
 package protocol TransactionSink: Sendable {
     /// Fences every earlier producer with the same transactional id.
     func initialize(timeout: Duration) async throws(EventLogError)
+    /// Says whether a batch is in the making, for which others may wait a moment. To be called on the silo's executor.
+    func announce(isBusy: Bool)
     func commit(_ batch: TransactionBatch) async throws(EventLogError)
     func close() async
+}
+
+extension TransactionSink {
+    package func announce(isBusy: Bool) {}
 }
 
 extension TransactionalProducer: TransactionSink {

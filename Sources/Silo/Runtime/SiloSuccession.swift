@@ -104,8 +104,8 @@ actor SiloSuccession: Succession, SiloActor {
         let id = rival.transactionalId
         let fence =
             fences[id]
-            ?? CoalescedRead<Void>(on: executor) { [makeProducer, logger] in
-                let producer = try await aside { try makeProducer(id) }
+            ?? CoalescedRead<Void>(on: executor) { [executor, makeProducer, logger] in
+                let producer = try await executor.aside { try makeProducer(id) }
                 do throws(EventLogError) {
                     try await producer.initialize(timeout: .seconds(10))
                 } catch {

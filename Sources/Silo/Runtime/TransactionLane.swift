@@ -8,7 +8,8 @@ package import OrchestraEventLog
 /// A transaction costs librdkafka and the broker a few milliseconds of a core, whatever is in it. With a producer for
 /// each partition that price was paid per partition; here it is paid once for all that was ready when the last
 /// transaction ended, so that under load transactions grow instead of becoming more. (Kafka Streams went the same way,
-/// from a producer per task to one per thread.)
+/// from a producer per task to one per thread.) A small transaction also waits a moment for the partitions that are busy making a batch: two that took
+/// turns would pay twice, and each would wait for the other's transaction.
 ///
 /// Every *epoch* of the lane is one initialisation of its producer. A partition joins an epoch when it is taken over, and
 /// its commits count for that epoch only: when the producer is fenced, or the outcome of a transaction is unknown, the
@@ -31,6 +32,8 @@ package actor TransactionLane: SiloActor {
     }
 
     private struct QueuedCommit {
+        /// Whose it is, if it has been announced.
+        var sink: ObjectIdentifier?
         var batch: TransactionBatch
         var outcome: OneShot<Result<Void, EventLogError>>
     }
@@ -38,6 +41,7 @@ package actor TransactionLane: SiloActor {
     package let executor: any SerialExecutor
     private let makeProducer: @Sendable () async throws(EventLogError) -> any TransactionSink
     private let clocks: Clocks
+    private let patience: Duration
     private let logger: Logger
     private let didCommit: @Sendable (TransactionBatch) -> Void
     private let work = Bell()
@@ -48,21 +52,26 @@ package actor TransactionLane: SiloActor {
     private var epoch = 0
     private var isSuperseded = false
     private var queue: [QueuedCommit] = []
+    /// Since when the partitions make a batch that are expected to bring one.
+    private var busy: [ObjectIdentifier: ContinuousClock.Instant] = [:]
     private var spread: TaskSpread?
     private var onEnd: @Sendable (EventLogError) -> Void = { _ in }
     private var onRefusal: @Sendable (EventLogError) -> Void = { _ in }
 
     /// - Parameters:
+    ///   - patience: how long a batch may be in the making for a transaction to wait for it.
     ///   - spread: chooses the partitions of tasks; `nil` leaves them where their keys put them.
     ///   - didCommit: is told of each transaction that has committed.
     ///   - makeProducer: makes a producer with the silo's transactional id.
     package init(
-        logger: Logger, on executor: any SerialExecutor, clocks: Clocks = .system, spread: TaskSpread? = nil,
+        logger: Logger, on executor: any SerialExecutor, clocks: Clocks = .system, patience: Duration = .zero,
+        spread: TaskSpread? = nil,
         didCommit: @escaping @Sendable (TransactionBatch) -> Void = { _ in },
         makeProducer: @escaping @Sendable () async throws(EventLogError) -> any TransactionSink
     ) {
         self.executor = executor
         self.clocks = clocks
+        self.patience = patience
         self.spread = spread
         self.logger = logger
         self.didCommit = didCommit
@@ -94,16 +103,37 @@ package actor TransactionLane: SiloActor {
 
     /// Commits whatever is queued, until ``end()``; also in a task that is cancelled: what has begun is finished.
     package func run() async {
+        var hasWaited = false
         while true {
             switch phase {
             case .ended: return
+            case .open where !queue.isEmpty && !hasWaited:
+                await waitForBusyPartitions()
+                hasWaited = true
             case .open(let producer, _) where !queue.isEmpty:
                 let next = Array(queue.prefix(TransactionBatch.countThatFits(queue.lazy.map(\.batch))))
                 queue.removeFirst(next.count)
                 await commit(next, producer)
+                hasWaited = false
             case .open, .closed, .opening: await work.waitThroughCancellation()
             }
         }
+    }
+
+    /// Whether the next transaction would cost more than what is in it. A large one rather commits while others run their turns.
+    private var isSmall: Bool { queue.reduce(0) { $0 + $1.batch.records.count } < 40 }
+
+    private func waitForBusyPartitions() async {
+        guard let end = busy.values.max()?.advanced(by: patience) else { return }
+        while !Task.isCancelled, isSmall, let latest = busy.values.max() {
+            let left = min(latest + patience, end) - clocks.monotonic()
+            guard left > .zero, (try? await work.wait(atMost: left, clocks)) != nil else { return }
+        }
+    }
+
+    fileprivate func announce(_ sink: ObjectIdentifier, isBusy: Bool) {
+        busy[sink] = isBusy ? clocks.monotonic() : nil
+        if busy.isEmpty, !queue.isEmpty { work.notify() }
     }
 
     /// Ends the lane: what is queued fails, ``run()`` returns, the producer is closed. Call it when all partitions have
@@ -199,10 +229,13 @@ package actor TransactionLane: SiloActor {
 
     // MARK: Commits
 
-    fileprivate func commit(_ batch: TransactionBatch, epoch: Int) async throws(EventLogError) {
+    fileprivate func commit(_ batch: TransactionBatch, of sink: ObjectIdentifier, epoch: Int)
+        async throws(EventLogError)
+    {
+        let isAnnounced = busy.removeValue(forKey: sink) != nil
         guard case .open = phase, self.epoch == epoch else { throw TransactionLane.epochIsOver }
         let outcome = OneShot<Result<Void, EventLogError>>()
-        queue.append(QueuedCommit(batch: batch, outcome: outcome))
+        queue.append(QueuedCommit(sink: isAnnounced ? sink : nil, batch: batch, outcome: outcome))
         work.notify()
         // Not given up when the task is cancelled: the transaction may be under way, and its outcome counts.
         try await outcome.value().get()
@@ -237,7 +270,12 @@ package actor TransactionLane: SiloActor {
         }
         batchCount.record(commits.count)
         didCommit(transaction)
-        for commit in commits { commit.outcome.resolve(.success(())) }
+        let now = clocks.monotonic()
+        for commit in commits {
+            // What has come meanwhile makes its next batch.
+            if let sink = commit.sink { busy[sink] = now }
+            commit.outcome.resolve(.success(()))
+        }
         return nil
     }
 }
@@ -254,11 +292,15 @@ private actor LaneSink: TransactionSink, SiloActor {
         epoch = try await lane.join(timeout: timeout)
     }
 
+    nonisolated func announce(isBusy: Bool) {
+        lane.assumeIsolated { $0.announce(ObjectIdentifier(self), isBusy: isBusy) }
+    }
+
     func commit(_ batch: TransactionBatch) async throws(EventLogError) {
         guard let epoch else {
             throw EventLogError(kind: .retriable, name: "_STATE", message: "the partition has not joined the producer")
         }
-        try await lane.commit(batch, epoch: epoch)
+        try await lane.commit(batch, of: ObjectIdentifier(self), epoch: epoch)
     }
 
     /// The producer goes on for the other partitions.

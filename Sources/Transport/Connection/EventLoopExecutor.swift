@@ -2,11 +2,11 @@ import DequeModule
 import NIOCore
 import Synchronization
 
-/// Runs actors on the event loop of a node's connections, so that a call is decided on the thread that has read it.
+/// Runs actors and their tasks on the event loop of a node's connections, so that a call is decided on the thread that has read it.
 ///
 /// The loop's own executor looks at no socket as long as jobs follow each other: a busy silo would not hear its probes. This one
 /// lets the sockets in between, and jobs of high priority, such as a silo's heartbeats, before the others.
-final class EventLoopExecutor: SerialExecutor {
+final class EventLoopExecutor: SerialExecutor, TaskExecutor {
     /// How long jobs run one after the other.
     private static let stretch = TimeAmount.milliseconds(2)
     /// Long enough that the loop finds nothing due, and turns to its sockets.
@@ -50,7 +50,9 @@ final class EventLoopExecutor: SerialExecutor {
         let end = NIODeadline.now() + EventLoopExecutor.stretch
         repeat {
             guard let job = nextJob() else { return }
-            watched { job.runSynchronously(on: asUnownedSerialExecutor()) }
+            watched {
+                job.runSynchronously(isolatedTo: asUnownedSerialExecutor(), taskExecutor: asUnownedTaskExecutor())
+            }
         } while .now() < end
         // Behind what the jobs have left for the loop, or the pause would be over before it has begun.
         eventLoop.execute { self.eventLoop.scheduleTask(in: EventLoopExecutor.pause) { self.runJobs() } }
@@ -75,6 +77,6 @@ actor EventLoopTasks {
 
     /// To be called on the loop.
     nonisolated func begin(_ body: @escaping @Sendable (isolated EventLoopTasks) async -> Void) -> Task<Void, Never> {
-        assumeIsolated { tasks in Task { await body(tasks) } }
+        assumeIsolated { tasks in Task(executorPreference: executor) { await body(tasks) } }
     }
 }

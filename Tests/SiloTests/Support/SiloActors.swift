@@ -5,7 +5,7 @@ import OrchestraTesting
 @testable import OrchestraSilo
 
 extension QueueExecutor {
-    fileprivate static let mark = DispatchSpecificKey<ObjectIdentifier>()
+    private static let mark = DispatchSpecificKey<ObjectIdentifier>()
 
     /// Of all parts that tests put together by hand.
     static let tests: QueueExecutor = {
@@ -13,15 +13,15 @@ extension QueueExecutor {
         executor.queue.setSpecific(key: mark, value: ObjectIdentifier(executor))
         return executor
     }()
+
+    var isCurrent: Bool { DispatchQueue.getSpecific(key: QueueExecutor.mark) == ObjectIdentifier(self) }
 }
 
 extension SiloActor {
     /// Looks at a part or changes it where a test cannot wait: in `defer`, or in a hook of the log.
     @discardableResult
     nonisolated func use<Value: Sendable>(_ body: (isolated Self) throws -> Value) rethrows -> Value {
-        guard let executor = executor as? QueueExecutor,
-            DispatchQueue.getSpecific(key: QueueExecutor.mark) != ObjectIdentifier(executor)
-        else { return try assumeIsolated(body) }
+        guard let executor = executor as? QueueExecutor, !executor.isCurrent else { return try assumeIsolated(body) }
         return try executor.queue.sync { try assumeIsolated(body) }
     }
 }

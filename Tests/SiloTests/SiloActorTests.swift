@@ -1,0 +1,14 @@
+import Testing
+
+@testable import OrchestraSilo
+
+@Suite(.timeLimit(.minutes(1))) struct SiloActorTests {
+    @Test func onlyWhatIsSetAsideLeavesTheExecutor() async {
+        @concurrent func isOnExecutor() async -> Bool { QueueExecutor.tests.isCurrent }
+        let executor = QueueExecutor.tests
+        let places = await Task(executorPreference: executor.forTasks) {
+            [await isOnExecutor(), await executor.aside { await isOnExecutor() }, await isOnExecutor()]
+        }.value
+        #expect(places == [true, false, true])
+    }
+}
