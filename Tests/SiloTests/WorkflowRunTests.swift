@@ -338,6 +338,32 @@ import Testing
         for run in long { #expect(await !hasEnded(run), "it takes three seconds") }
     }
 
+    /// Each of them takes a thread away for a tenth of a second.
+    @Test func turnsGoBeforeFunctionsThatBlock() async throws {
+        let (threads, begun, door) = (FlowThreads(), Locked(0), DispatchSemaphore(value: 0))
+        let runs = (0..<40).map { _ in
+            Self.replay(steps: 1, on: threads) {
+                begun.use { $0 += 1 }
+                door.wait()
+            }
+        }
+        let before = await Task(executorPreference: threads) { begun.value }.value
+        #expect(before < runs.count / 2)
+        for _ in runs { door.signal() }
+        for run in runs { try await eventually("it has ended") { await hasEnded(run) } }
+    }
+
+    @Test func whatABusyThreadLeavesBehindIsDoneByAnother() async {
+        let (threads, done) = (FlowThreads(), DispatchSemaphore(value: 0))
+        // The other thread sleeps by then.
+        try? await Task(executorPreference: threads) { try await Task.sleep(for: .milliseconds(50)) }.value
+        let leaveAndWait: @Sendable () -> Bool = {
+            Task(executorPreference: threads) { done.signal() }
+            return done.wait(timeout: .now() + 1.9) == .success
+        }
+        #expect(await Task(executorPreference: threads) { leaveAndWait() }.value)
+    }
+
     @Test func aFunctionThatBlocksHoldsUpNobody() async throws {
         struct Blocks: Workflow {
             func run(_ flow: Flow) async throws -> String {

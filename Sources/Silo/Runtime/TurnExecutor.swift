@@ -42,6 +42,8 @@ final class TurnExecutor: Sendable {
         var lookedAt: ContinuousClock.Instant?
         var tasks: [Int: Task<Void, Never>] = [:]
         var abandoned = 0
+        /// Where the present batch runs.
+        var executor: (any TaskExecutor)?
 
         func isCurrent(_ runner: Int, _ index: Int) -> Bool {
             slots.indices.contains(index) && slots[index].runner == runner && !slots[index].isDone
@@ -74,10 +76,11 @@ final class TurnExecutor: Sendable {
         guard !jobs.isEmpty else { return conclude([]) }
         // Handed over, not copied: the first change would copy all of them.
         var jobs = jobs
+        let executor = executor ?? TurnExecutor.threads(for: jobs)
         return await withCheckedContinuation { continuation in
             state.withLock { state in
                 precondition(state.waiter == nil, "two batches of one partition run at a time")
-                (state.jobs, jobs) = (jobs, [])
+                (state.jobs, jobs, state.executor) = (jobs, [], executor)
                 state.slots = Array(repeating: Slot(), count: state.jobs.count)
                 state.queue = Deque(state.jobs.indices)
                 state.own = []
@@ -90,6 +93,15 @@ final class TurnExecutor: Sendable {
                 startOwn(&state)
             }
         }
+    }
+
+    /// A few turns of workflows run where their functions do, so that they need not change threads, there and back, for each. Many have more
+    /// of all cores.
+    private static func threads(for jobs: [GrainJob]) -> FlowThreads? {
+        guard jobs.count <= 64, jobs.indices.allSatisfy({ jobs[$0].grain.type == WorkflowGrain.type }) else {
+            return nil
+        }
+        return jobs[0].kind.environment.workflows.threads
     }
 
     /// Abandons the turns that have taken too long. Called at every tick while there are any.
@@ -150,7 +162,7 @@ final class TurnExecutor: Sendable {
         state.lastRunner += 1
         let runner = state.lastRunner
         state.queueRunner = runner
-        state.tasks[runner] = Task(executorPreference: executor) { await self.workQueue(runner) }
+        state.tasks[runner] = Task(executorPreference: state.executor) { await self.workQueue(runner) }
     }
 
     private func startOwn(_ state: inout State) {
@@ -160,7 +172,7 @@ final class TurnExecutor: Sendable {
             state.ownRunning += 1
             state.slots[index].runner = runner
             let job = state.jobs[index]
-            state.tasks[runner] = Task(executorPreference: executor) {
+            state.tasks[runner] = Task(executorPreference: state.executor) {
                 await self.work(on: index, job, runner)
             }
         }
