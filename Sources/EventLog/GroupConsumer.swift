@@ -29,7 +29,8 @@ package final class GroupConsumer: Sendable {
     private let membership: GroupMembership
     private let pacer: Mutex<FetchPacer>
     private let nudge: FetchNudge
-    private let longestWait: Duration
+    /// librdkafka leaves the group if nobody looks for `max.poll.interval.ms`, also while there is nothing to see.
+    private let alarm: Task<Void, any Error>
 
     /// Joins a group; it connects by itself. A group without committed offsets begins at the oldest records.
     ///
@@ -64,13 +65,20 @@ package final class GroupConsumer: Sendable {
         properties.events = RD_KAFKA_EVENT_ERROR | RD_KAFKA_EVENT_REBALANCE
         pacer = Mutex(properties.makePacer())
         nudge = FetchNudge(properties)
-        longestWait = .milliseconds(properties.value(of: "max.poll.interval.ms").flatMap { Int($0) } ?? 300_000) / 5
+        let longestWait =
+            Duration.milliseconds(properties.value(of: "max.poll.interval.ms").flatMap { Int($0) } ?? 300_000) / 5
         let client = try ClientHandle(properties, name: "\(configuration.clientID)/\(groupID)", logger: logger)
         self.client = client
         // Nothing but `close` can make this fail, and it cannot have been called yet.
         let queue = try client.use { NativePointer(raw: rd_kafka_queue_get_consumer($0)) }
         membership = GroupMembership(
             client: client, queue: WakingQueue(queue.raw, name: client.name), patience: .milliseconds(session))
+        alarm = Task { [queue = membership.queue] in
+            while true {
+                try await Task.sleep(for: longestWait)
+                queue.wake()
+            }
+        }
         let code = try client.use { handle in
             PartitionList.with(topics.map { TopicPartition($0) }, client.names) { rd_kafka_subscribe(handle, $0) }
         }
@@ -80,6 +88,7 @@ package final class GroupConsumer: Sendable {
     }
 
     deinit {
+        alarm.cancel()
         client.beginClosing(finally: { [membership] in membership.leave($0) })
     }
 
@@ -104,12 +113,6 @@ package final class GroupConsumer: Sendable {
             }
             if !events.isEmpty { return events }
             if let failure = membership.takeFailure() { throw failure }
-            // librdkafka leaves the group if nobody looks for `max.poll.interval.ms`, also while there is nothing to see.
-            let alarm = Task { [membership, longestWait] in
-                try await Task.sleep(for: longestWait)
-                membership.queue.wake()
-            }
-            defer { alarm.cancel() }
             try await membership.queue.wait()
         }
     }

@@ -91,12 +91,35 @@ final class PoolMember: Sendable {
 
     // MARK: Slots
 
+    /// How many results of a slot may be on their way to Kafka while it goes on. If it waited for each, quick agents would do no more tasks
+    /// than there are round trips, and their results would come in many small batches.
+    static let maximumUnwritten = 8
+
     private func work(for agent: String?) async {
-        while let ticket = await dispatcher.next(for: agent) {
-            let isDone = await runner.process(ticket)
-            dispatcher.update { $0.finish(ticket, isDone: isDone) }
-            adjustFlow()
+        await withTaskGroup(of: Void.self) { writes in
+            var count = 0
+            while let ticket = await dispatcher.next(for: agent) {
+                do throws(TaskAbandoned) {
+                    guard let (result, letter) = try await runner.process(ticket) else {
+                        finish(ticket, isDone: true)
+                        continue
+                    }
+                    writes.addTask {
+                        let isDone = (try? await self.runner.writer.write(result, letter: letter)) != nil
+                        self.finish(ticket, isDone: isDone)
+                    }
+                    count += 1
+                    if count >= PoolMember.maximumUnwritten { await writes.next() }
+                } catch {
+                    finish(ticket, isDone: false)
+                }
+            }
         }
+    }
+
+    private func finish(_ ticket: TaskBoard.Ticket, isDone: Bool) {
+        dispatcher.update { $0.finish(ticket, isDone: isDone) }
+        adjustFlow()
     }
 
     /// Pauses and resumes partitions as the board wants. The lock keeps what the board decides and what the consumer is

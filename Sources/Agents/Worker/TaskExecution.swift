@@ -18,6 +18,7 @@ package struct TaskExecution: Sendable {
     private let logger: Logger
     /// Of this worker's agents those whose model is away, and others that tasks have named.
     private let missing = Missing()
+    private let deadlines = Deadlines()
 
     /// - Parameters:
     ///   - worker: its name, for results.
@@ -89,7 +90,7 @@ package struct TaskExecution: Sendable {
                     span.attributes[AgentTelemetry.Name.agentName] = agent.name
                     span.attributes["orchestra.task.id"] = task.taskId
                     span.attributes["orchestra.worker"] = worker
-                    return try await TaskExecution.run(agent, context, until: deadline)
+                    return try await self.run(agent, context, until: deadline)
                 }
                 AgentTelemetry.recordAgent(agent.name, outcome: "succeeded", duration: started.duration(to: .now))
                 if missing.remove(agent.name) {
@@ -130,21 +131,13 @@ package struct TaskExecution: Sendable {
     }
 
     /// - Throws: what the agent throws; ``KernelError`` with `deadlineExceeded` at the deadline.
-    private static func run(
+    private func run(
         _ agent: Agent, _ context: AgentContext, until deadline: ContinuousClock.Instant
     ) async throws -> String {
-        try await withThrowingTaskGroup(of: String?.self) { group in
-            group.addTask { try await agent.work(context) }
-            group.addTask {
-                try await Task.sleep(until: deadline, clock: .continuous)
-                return nil
-            }
-            defer { group.cancelAll() }
-            guard let output = try await group.next() ?? nil else {
-                throw KernelError(.deadlineExceeded, "the agent was not done at the task's deadline")
-            }
-            return output
+        guard let output = try await deadlines.run(until: deadline, { try await agent.work(context) }) else {
+            throw KernelError(.deadlineExceeded, "the agent was not done at the task's deadline")
         }
+        return output
     }
 
     private func result(

@@ -6,7 +6,7 @@ import OrchestraRecords
 import OrchestraSilo
 import Synchronization
 
-/// Works off one record: has its task done, and publishes the result.
+/// Works off one record: has its task done, and says what to publish.
 struct TaskRunner: Sendable {
     let configuration: AgentWorkerConfiguration
     let execution: TaskExecution
@@ -14,26 +14,22 @@ struct TaskRunner: Sendable {
     let writer: ResultWriter
     let logger: Logger
 
-    /// - Returns: whether the record is done: its result or dead letter is acknowledged, or nobody waits for it.
-    ///   `false` only if the surrounding task was cancelled: the record must be read again.
-    func process(_ ticket: TaskBoard.Ticket) async -> Bool {
+    /// - Returns: what the ``writer`` has to publish before the record is done; `nil` if it is: nobody waits for it, or it is no task.
+    /// - Throws: only if the surrounding task was cancelled: the record must be read again.
+    func process(_ ticket: TaskBoard.Ticket) async throws(TaskAbandoned) -> (result: AgentResult, letter: DeadLetter?)?
+    {
         let record = ticket.record
-        do {
-            let found = if let task = ticket.task { task } else { try await lookAgain(record) }
-            guard let task = found else { return true }
-            if ticket.mayBeRepetition, await !isAwaited(task) {
-                logger.debug("a task that nobody awaits any more is left out", metadata: ["task": "\(task.taskId)"])
-                return true
-            }
-            let (result, failure) = try await execution.run(task)
-            let letter = failure.map {
-                deadLetter(record, code: DeadLetters.agentFailed, reason: $0, attempts: result.attempts)
-            }
-            try await writer.write(result, letter: letter)
-            return true
-        } catch {
-            return false
+        let found = if let task = ticket.task { task } else { try await lookAgain(record) }
+        guard let task = found else { return nil }
+        if ticket.mayBeRepetition, await !isAwaited(task) {
+            logger.debug("a task that nobody awaits any more is left out", metadata: ["task": "\(task.taskId)"])
+            return nil
         }
+        let (result, failure) = try await execution.run(task)
+        let letter = failure.map {
+            deadLetter(record, code: DeadLetters.agentFailed, reason: $0, attempts: result.attempts)
+        }
+        return (result, letter)
     }
 
     /// Takes a record apart. Waits while the registry is away.

@@ -272,6 +272,31 @@ struct AgentWorkerTests {
         }
     }
 
+    @Test("a slot goes on while its results are on their way, but not for ever")
+    func unwrittenResults() async throws {
+        try await WorkerCluster.with { cluster in
+            let isReleased = Atomic(false)
+            let begun = Atomic(0)
+            let agent = Agent("test", description: "") { _ in
+                begun.add(1, ordering: .relaxed)
+                while !isReleased.load(ordering: .relaxed) { try await Task.sleep(for: .milliseconds(5)) }
+                return "ok"
+            }
+            // All are there when the worker first asks.
+            try await cluster.send((0..<12).map { cluster.task("w\($0)") }, partition: 0)
+            try await cluster.withWorker(cluster.configuration(concurrency: 1), [agent]) { _ in
+                try await eventually("one task runs") { begun.load(ordering: .relaxed) == 1 }
+                await cluster.stop()
+                isReleased.store(true, ordering: .relaxed)
+                try await eventually("more have run") { begun.load(ordering: .relaxed) >= PoolMember.maximumUnwritten }
+                try await Task.sleep(for: .milliseconds(200))
+                #expect(begun.load(ordering: .relaxed) == PoolMember.maximumUnwritten)
+                try await cluster.startAgain()
+                _ = try await cluster.results(12, within: .seconds(90))
+            }
+        }
+    }
+
     @Test("a worker that starts before broker and registry waits for them")
     func earlyStart() async throws {
         try await WorkerCluster.with { cluster in

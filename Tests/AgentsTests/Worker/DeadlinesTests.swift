@@ -1,0 +1,29 @@
+import Testing
+
+@testable import OrchestraAgents
+
+@Suite(.timeLimit(.minutes(1))) struct DeadlinesTests {
+    private let deadlines = Deadlines()
+
+    private func sleep(until deadline: ContinuousClock.Instant) async throws -> String? {
+        try await deadlines.run(until: deadline) {
+            try await Task.sleep(for: .seconds(600))
+            return "awake"
+        }
+    }
+
+    @Test func eachEndsAtItsOwnDeadline() async throws {
+        #expect(try await deadlines.run(until: .now + .seconds(600)) { "done" } == "done")
+        let start = ContinuousClock.now
+        async let later = sleep(until: start + .milliseconds(200))
+        #expect(try await sleep(until: start + .milliseconds(20)) == nil)
+        #expect(try await later == nil)
+        #expect(ContinuousClock.now - start >= .milliseconds(200))
+    }
+
+    @Test func workEndsWithWhoWaitsForIt() async {
+        let waiting = Task { try await sleep(until: .now + .seconds(600)) }
+        waiting.cancel()
+        await #expect(throws: CancellationError.self) { try await waiting.value }
+    }
+}
