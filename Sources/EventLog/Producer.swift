@@ -8,6 +8,9 @@ internal import Synchronization
 ///
 /// What is outstanding is bounded; beyond the bounds `send` fails at once with `queueFull` instead of waiting, so that
 /// the caller can refuse its own caller.
+///
+/// While records come thick and fast they wait a millisecond for each other: a batch costs the broker and its readers the same whatever is
+/// in it. One that comes alone would wait for nothing, and goes at once.
 package final class Producer: Sendable {
     /// How much may be outstanding: sent and neither acknowledged nor given up.
     package struct Bounds: Sendable, Hashable {
@@ -24,6 +27,12 @@ package final class Producer: Sendable {
         }
     }
 
+    /// How long records wait for each other; librdkafka waits whole milliseconds.
+    private static let linger = Duration.milliseconds(1)
+    /// They do for so long after two have come within that time.
+    private static let rush = Duration.milliseconds(100)
+
+    private let pace = Mutex<(last: ContinuousClock.Instant?, rushEnd: ContinuousClock.Instant)>((nil, .now))
     private let client: ClientHandle
     private let topics: TopicHandles
     private let outstanding: Outstanding
@@ -37,8 +46,7 @@ package final class Producer: Sendable {
         let properties = ClientConfiguration(
             configuration, role: .producer,
             defaults: [
-                // librdkafka waits whole milliseconds. What comes while its thread is busy goes together all the same.
-                "linger.ms": "0",
+                "linger.ms": "\(Producer.linger.wholeMilliseconds)",
                 "message.timeout.ms": "30000",
                 // `Outstanding` decides; librdkafka's own bounds lie just above.
                 "queue.buffering.max.messages": "\(bounds.records + 1)",
@@ -115,7 +123,7 @@ package final class Producer: Sendable {
         let opaque = Unmanaged.passRetained(delivery)
         do {
             let code = try client.use { record.produce(to: $0, topics: topics, opaque: opaque.toOpaque()) }
-            guard code != RD_KAFKA_RESP_ERR_NO_ERROR else { return }
+            guard code != RD_KAFKA_RESP_ERR_NO_ERROR else { return hurryIfAlone() }
             opaque.release()
             outstanding.release(size)
             completion(.failure(refusal(of: record, code)))
@@ -124,6 +132,18 @@ package final class Producer: Sendable {
             outstanding.release(size)
             completion(.failure(error))
         }
+    }
+
+    private func hurryIfAlone() {
+        let isAlone = pace.withLock { pace in
+            let now = ContinuousClock.now
+            if let last = exchange(&pace.last, with: now), now - last < Producer.linger {
+                pace.rushEnd = now + Producer.rush
+            }
+            return now >= pace.rushEnd
+        }
+        // Nothing lingers during a flush, which serves the delivery reports itself.
+        if isAlone { client.enqueue { rd_kafka_flush($0, 1) } }
     }
 
     private func refusal(of record: ProducerRecord, _ code: rd_kafka_resp_err_t) -> EventLogError {

@@ -50,6 +50,22 @@ struct ProducerTests {
         await producer.close(timeout: .seconds(5))
     }
 
+    @Test func aRecordThatComesAloneWaitsForNoOthers() async throws {
+        let cluster = try MockCluster()
+        cluster.createTopic("t", partitions: 1)
+        let producer = try Producer(cluster.configuration(properties: ["linger.ms": "5000"]), logger: quiet)
+        // The first one waits for the connection.
+        _ = try await producer.send(.text("first", to: "t"))
+        var times: [Duration] = []
+        for _ in 0..<3 {
+            try await Task.sleep(for: .milliseconds(5))
+            times.append(try await ContinuousClock().measure { _ = try await producer.send(.text("next", to: "t")) })
+            if times.last! < .seconds(4) { break }
+        }
+        #expect(times.last! < .seconds(4), "\(times)")
+        await producer.close(timeout: .seconds(5))
+    }
+
     @Test func aMegabyteTravels() async throws {
         let cluster = try MockCluster()
         cluster.createTopic("t", partitions: 1)
