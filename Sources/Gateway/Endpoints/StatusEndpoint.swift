@@ -57,7 +57,14 @@ struct StatusEndpoint: Sendable {
             return .json(.ok, text: document.bytes)
         }
         do {
-            return try await untilFinished ? cancelWhenGracefulShutdown(ask) : ask()
+            guard untilFinished else { return try await ask() }
+            // Not `cancelWhenGracefulShutdown`, whose two tasks change threads six times: every caller of a workflow comes by here.
+            let poll = Task.immediate { try await ask() }
+            return try await withTaskCancellationOrGracefulShutdownHandler {
+                try await poll.value
+            } onCancelOrGracefulShutdown: {
+                poll.cancel()
+            }
         } catch let error as OrchestraError {
             throw error
         } catch {

@@ -11,7 +11,7 @@ final class WorkflowIDSource: Sendable {
     /// How long ids lie in one partition: several commits of a busy silo, so that each has few partitions.
     static let stretchMilliseconds: Int64 = 50
     /// How many ids a stretch has at most, so that a burst does not wait behind itself.
-    static let maximumIDsOfStretch = 64
+    static let maximumIDsOfStretch = 32
 
     private struct State {
         var rotation: PartitionRotation

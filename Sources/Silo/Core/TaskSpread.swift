@@ -7,9 +7,9 @@ package import OrchestraEventLog
 /// the tasks of one transaction would go to nearly as many partitions, and each of these costs a request, a write at the
 /// broker, and a marker at the end of the transaction. In turns, agents also get more even shares than keys would give.
 package struct TaskSpread: Sendable {
-    /// How many tasks of one transaction go to one partition: less than an agent worker does at once by default, so
+    /// How many tasks of one transaction go to one partition: no more than an agent worker does at once by default, so
     /// that what is begun together is not done one after the other.
-    package static let runLength = 4
+    package static let runLength = 8
 
     private let topic: String
     /// How the topics of pools with a name begin.

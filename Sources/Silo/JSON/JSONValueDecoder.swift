@@ -39,6 +39,12 @@ private struct JSONObjectDecoder<Key: CodingKey>: KeyedDecodingContainerProtocol
         try input.decode(type, at: value(of: key))
     }
 
+    /// The protocol's own looks for the member three times.
+    func decodeIfPresent<Value: Decodable>(_ type: Value.Type, forKey key: Key) throws -> Value? {
+        guard let value = input.member(key.stringValue, of: token), !input.isNull(value) else { return nil }
+        return try input.decode(type, at: value)
+    }
+
     func nestedContainer<Nested: CodingKey>(
         keyedBy type: Nested.Type, forKey key: Key
     ) throws -> KeyedDecodingContainer<Nested> {
