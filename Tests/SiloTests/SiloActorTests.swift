@@ -4,7 +4,7 @@ import Testing
 
 @Suite(.timeLimit(.minutes(1))) struct SiloActorTests {
     @Test func onlyWhatIsSetAsideLeavesTheExecutor() async {
-        @concurrent func isOnExecutor() async -> Bool { QueueExecutor.tests.isCurrent }
+        @Sendable @concurrent func isOnExecutor() async -> Bool { QueueExecutor.tests.isCurrent }
         let executor = QueueExecutor.tests
         let places = await Task(executorPreference: executor.forTasks) {
             [await isOnExecutor(), await executor.aside { await isOnExecutor() }, await isOnExecutor()]
