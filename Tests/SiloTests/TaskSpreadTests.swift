@@ -7,10 +7,11 @@ import Testing
 @Suite struct TaskSpreadTests {
     @Test func poolsHaveTheirSharesToo() {
         var spread = TaskSpread(topic: "tasks", partitionCount: 8)
-        var batch = records(2) + records(2, topic: "tasks.gpu") + records(1, topic: "tasks-log") + records(1)
+        let half = TaskSpread.runLength / 2
+        var batch = records(half) + records(half, topic: "tasks.gpu") + records(1, topic: "tasks-log") + records(1)
         spread.place(&batch)
-        #expect(batch.dropLast().map(\.partition) == [0, 0, 0, 0, 99])
-        #expect(![0, 99].contains(batch[5].partition))
+        #expect(batch.dropLast().map(\.partition) == Array(repeating: 0, count: TaskSpread.runLength) + [99])
+        #expect(![0, 99].contains(batch[batch.count - 1].partition))
     }
 
     private func records(_ count: Int, topic: String = "tasks") -> [ProducerRecord] {

@@ -9,9 +9,9 @@ import Synchronization
 /// records that have no key, for the same reason: KIP-480.)
 final class WorkflowIDSource: Sendable {
     /// How long ids lie in one partition: several commits of a busy silo, so that each has few partitions.
-    static let stretchMilliseconds: Int64 = 50
-    /// How many ids a stretch has at most, so that a burst does not wait behind itself.
-    static let maximumIDsOfStretch = 32
+    static let stretchMilliseconds: Int64 = 250
+    /// How many ids a stretch has at most, so that a burst is shared among the silos.
+    static let maximumIDsOfStretch = 256
 
     private struct State {
         var rotation: PartitionRotation
