@@ -1,6 +1,6 @@
 # make up      sets up what is missing, builds, starts a whole local cluster; Ctrl-C stops it
-# make test    sets up what is missing, builds, runs the unit and integration tests and a small cluster; ten minutes or more
-# make certify what takes longer: fuzzers, simulations, foreign clients, chaos, all tests of clusters
+# make test    sets up what is missing, builds, runs the unit and integration tests and a small cluster; some ten minutes
+# make certify what takes longer: the examples, fuzzers, simulations, foreign clients, chaos, all tests of clusters
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
@@ -14,7 +14,7 @@ release := -c release --static-swift-stdlib -Xswiftc -use-ld=lld
 debug := --disable-build-manifest-caching
 examples := --package-path Examples --scratch-path .build $(debug)
 
-.PHONY: help setup build up run tests-built examples-built own-tests all-tests test test-llm demo certify-built certify conformance chaos failover fuzz sim ownership lint docs format bench clean
+.PHONY: help setup build up run tests-built examples-built test test-llm demo certify-built certify conformance chaos failover fuzz sim ownership lint docs format bench clean
 
 help:  ## list the targets
 	@sed -nE 's/^([a-z-]+):.*## (.*)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 16
@@ -33,27 +33,21 @@ run: setup  ## build one product for release and run it (PRODUCT=placement-sim A
 	@.build/release/$(PRODUCT) $(ARGS)
 
 # Flags that change how sources are compiled would make a plain `swift build` afterwards build everything anew.
-tests-built:
-	@scripts/setup --tests
-	@swift build $(debug) --product orchestraPackageTests
+# Python's packages are installed while Swift's are fetched.
+tests-built: setup
+	@scripts/setup --tests & python=$$!; swift build $(debug) --product orchestraPackageTests; wait $$python
 	@swift build $(debug) --product orchestra
 
-# Beside our own tests, which wait most of the time, and behind them: not by `nice`, which the compilers that root starts do not keep.
+# .ci/run does this beside `make test`, whose tests wait most of the time, and behind them: not by `nice`, which the compilers that root starts do not keep.
 # The last package is one that `orchestra new` writes.
 examples-built: tests-built
 	@chrt --idle 0 swift build $(examples) --build-tests
 	@rm -rf .build/new && mkdir .build/new && cd .build/new && ../debug/orchestra new Shop >/dev/null
 	@chrt --idle 0 swift build --package-path .build/new/Shop --scratch-path .build $(debug) --build-tests
 
-own-tests: tests-built
+test: tests-built  ## build and run the unit and integration tests, and a small cluster of real processes
 	@scripts/reference --check
 	@scripts/test
-
-all-tests: own-tests examples-built
-	@for package in examples Shop; do .build/debug/$${package}PackageTests.xctest --testing-library swift-testing --no-parallel; done
-
-test:  ## build and run the unit and integration tests, and a small cluster of real processes
-	@$(MAKE) --no-print-directory --jobs 2 all-tests
 
 demo:  ## a support desk at work while its processes are killed (ARGS='--customers 50 --seed 7')
 	@scripts/setup --tests
@@ -70,8 +64,7 @@ test-llm:  ## have agents talk to a small real model
 docs:  ## make the reference of the public API (after a build of the tests, or `swift build`)
 	@scripts/docs
 
-# At idle priority, because .ci/run does this beside `make test`, whose tests wait most of the time. After the
-# examples, because SwiftPM does one thing at a time in a build folder.
+# At idle priority, too. After the examples, because SwiftPM does one thing at a time in a build folder.
 certify-built: examples-built
 	@scripts/setup --certify
 	@chrt --idle 0 swift build $(release) --product orchestra
@@ -80,7 +73,7 @@ certify-built: examples-built
 	@chrt --idle 0 swift build $(release) --product membership-sim
 	@chrt --idle 0 swift build $(release) --product ownership-sim
 
-certify: certify-built  ## prove what takes longer: fuzzers, simulations, foreign clients, chaos, all tests of clusters
+certify: certify-built  ## prove what takes longer: the examples, fuzzers, simulations, foreign clients, chaos, all tests of clusters
 	@scripts/certify
 
 conformance: build  ## certify the local broker and registry with foreign clients
