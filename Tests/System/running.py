@@ -18,8 +18,12 @@ class Cluster:
 
     def __init__(self, *arguments):
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="orchestra-system-"))
+        self.arguments = arguments
+        self._start()
+
+    def _start(self):
         self.process = subprocess.Popen(
-            [BINARY, "up", "--ports", "auto", "--json", "--data-dir", str(self.folder), *arguments],
+            [BINARY, "up", "--ports", "auto", "--json", "--data-dir", str(self.folder), *self.arguments],
             stdout=subprocess.PIPE,
             text=True,
         )
@@ -29,10 +33,18 @@ class Cluster:
         self.places = json.loads(line)
         self.gateway = self.places["gateways"][0]
 
-    def stop(self):
+    def _end(self):
         self.process.send_signal(signal.SIGINT)
         self.process.wait(60)
         self.process.stdout.close()
+
+    def restart(self):
+        """Stops all processes, and starts them again with their data, on other ports."""
+        self._end()
+        self._start()
+
+    def stop(self):
+        self._end()
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def pids(self):
