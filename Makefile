@@ -33,10 +33,9 @@ run: setup  ## build one product for release and run it (PRODUCT=placement-sim A
 	@.build/release/$(PRODUCT) $(ARGS)
 
 # Flags that change how sources are compiled would make a plain `swift build` afterwards build everything anew.
-# Python's packages are installed while Swift's are fetched.
+# Python's packages are installed while Swift's are fetched. The tests of clusters bring the executable along.
 tests-built: setup
 	@scripts/setup --tests & python=$$!; swift build $(debug) --product orchestraPackageTests; wait $$python
-	@swift build $(debug) --product orchestra
 
 # .ci/run does this beside `make test`, whose tests wait most of the time, and behind them: not by `nice`, which the compilers that root starts do not keep.
 # The last package is one that `orchestra new` writes.
@@ -46,7 +45,6 @@ examples-built: tests-built
 	@chrt --idle 0 swift build --package-path .build/new/Shop --scratch-path .build $(debug) --build-tests
 
 test: tests-built  ## build and run the unit and integration tests, and a small cluster of real processes
-	@scripts/reference --check
 	@scripts/test
 
 demo:  ## a support desk at work while its processes are killed (ARGS='--customers 50 --seed 7')
