@@ -73,6 +73,7 @@ package final class GroupConsumer: Sendable {
         let queue = try client.use { NativePointer(raw: rd_kafka_queue_get_consumer($0)) }
         membership = GroupMembership(
             client: client, queue: WakingQueue(queue.raw, name: client.name), patience: .milliseconds(session))
+        // Of its own: a timer in each call of `next` would be one for each batch, and stay in memory for a minute.
         alarm = Task { [queue = membership.queue] in
             while true {
                 try await Task.sleep(for: longestWait)
@@ -161,6 +162,7 @@ package final class GroupConsumer: Sendable {
 
     /// Leaves the group, so that its partitions go to others at once (not with an `instanceID`), and ends.
     package func close() async {
+        alarm.cancel()
         membership.queue.shut()
         await client.close(finally: { [membership] in membership.leave($0) })
         membership.failCommits()

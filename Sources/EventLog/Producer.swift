@@ -27,12 +27,24 @@ package final class Producer: Sendable {
         }
     }
 
-    /// How long records wait for each other; librdkafka waits whole milliseconds.
-    private static let linger = Duration.milliseconds(1)
-    /// They do for so long after two have come within that time.
-    private static let rush = Duration.milliseconds(100)
+    /// Tells records that come alone from those that others will follow.
+    struct Pace {
+        /// How long records wait for each other; librdkafka waits whole milliseconds.
+        static let linger = Duration.milliseconds(1)
+        /// They do for so long after two have come within that time.
+        static let rush = Duration.milliseconds(100)
 
-    private let pace = Mutex<(last: ContinuousClock.Instant?, rushEnd: ContinuousClock.Instant)>((nil, .now))
+        private var last: ContinuousClock.Instant?
+        private var rushEnd: ContinuousClock.Instant?
+
+        /// Takes note of a record.
+        mutating func isAlone(at now: ContinuousClock.Instant) -> Bool {
+            if let last = exchange(&last, with: now), now - last < Pace.linger { rushEnd = now + Pace.rush }
+            return now >= rushEnd ?? now
+        }
+    }
+
+    private let pace = Mutex(Pace())
     private let client: ClientHandle
     private let topics: TopicHandles
     private let outstanding: Outstanding
@@ -46,7 +58,7 @@ package final class Producer: Sendable {
         let properties = ClientConfiguration(
             configuration, role: .producer,
             defaults: [
-                "linger.ms": "\(Producer.linger.wholeMilliseconds)",
+                "linger.ms": "\(Pace.linger.wholeMilliseconds)",
                 "message.timeout.ms": "30000",
                 // `Outstanding` decides; librdkafka's own bounds lie just above.
                 "queue.buffering.max.messages": "\(bounds.records + 1)",
@@ -135,15 +147,9 @@ package final class Producer: Sendable {
     }
 
     private func hurryIfAlone() {
-        let isAlone = pace.withLock { pace in
-            let now = ContinuousClock.now
-            if let last = exchange(&pace.last, with: now), now - last < Producer.linger {
-                pace.rushEnd = now + Producer.rush
-            }
-            return now >= pace.rushEnd
-        }
+        guard pace.withLock({ $0.isAlone(at: .now) }) else { return }
         // Nothing lingers during a flush, which serves the delivery reports itself.
-        if isAlone { client.enqueue { rd_kafka_flush($0, 1) } }
+        client.enqueue { rd_kafka_flush($0, 1) }
     }
 
     private func refusal(of record: ProducerRecord, _ code: rd_kafka_resp_err_t) -> EventLogError {

@@ -1,7 +1,8 @@
 import OrchestraCRdKafka
 import OrchestraCore
-import OrchestraEventLog
 import Testing
+
+@testable import OrchestraEventLog
 
 @Suite(.timeLimit(.minutes(1)))
 struct ProducerTests {
@@ -57,13 +58,22 @@ struct ProducerTests {
         // The first one waits for the connection.
         _ = try await producer.send(.text("first", to: "t"))
         var times: [Duration] = []
+        // It is hurried for a millisecond, which librdkafka's thread may miss on a busy machine. Without that none is quick.
         for _ in 0..<3 {
-            try await Task.sleep(for: .milliseconds(5))
+            // Or it would not be alone.
+            try await Task.sleep(for: Producer.Pace.linger * 5)
             times.append(try await ContinuousClock().measure { _ = try await producer.send(.text("next", to: "t")) })
             if times.last! < .seconds(4) { break }
         }
         #expect(times.last! < .seconds(4), "\(times)")
         await producer.close(timeout: .seconds(5))
+    }
+
+    @Test func recordsLingerForAWhileAfterTwoHaveComeTogether() {
+        let start = ContinuousClock.now
+        var pace = Producer.Pace()
+        let alone = [0, 10, 10.5, 50, 110, 112].map { pace.isAlone(at: start + .milliseconds($0)) }
+        #expect(alone == [true, true, false, false, false, true])
     }
 
     @Test func aMegabyteTravels() async throws {
@@ -152,7 +162,8 @@ struct ProducerTests {
     @Test func repeatedErrorsOfTheBrokerDoNotDuplicate() async throws {
         let cluster = try MockCluster()
         cluster.createTopic("t", partitions: 1)
-        let producer = try Producer(cluster.configuration(), logger: quiet)
+        // The mock would take a batch that has overtaken one that failed; a broker refuses it by its sequence number.
+        let producer = try Producer(cluster.configuration(properties: ["max.in.flight": "1"]), logger: quiet)
         _ = try await producer.send(.text("0", to: "t"))
         cluster.failNext(3, requests: .produce, with: RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS)
         let offsets = try await producer.send((1...10).map { .text("\($0)", to: "t") }).map { try $0.get() }

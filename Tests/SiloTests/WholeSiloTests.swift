@@ -95,6 +95,22 @@ import Testing
         #expect(log.records(Topics.state).count == 1)
     }
 
+    /// Or each of their waits would end with a detour over another thread.
+    @Test func theTasksOfASiloPreferItsExecutor() async throws {
+        let (log, preferred) = (MemoryLog(), Locked<[UnownedTaskExecutor?]>([]))
+        // It is asked in each commit.
+        log.setPoison { _ in
+            preferred.use { $0.append(withUnsafeCurrentTask { $0?.unownedTaskExecutor }) }
+            return false
+        }
+        let silo = try Silo.inMemory(log) { $0.executor = QueueExecutor.tests }
+        try await silo.serve {
+            await silo.waitUntilReady()
+            _ = try await OrchestraClient(handler: silo).grain(Counter.self, key: "a").send(Add(amount: 1))
+            #expect(preferred.value.last == QueueExecutor.tests.asUnownedTaskExecutor())
+        }
+    }
+
     /// Views overtake each other on their way to a silo, also while it starts.
     @Test func anOlderViewIsPassedOverBeforeThereArePartitions() async throws {
         let silo = try Silo.inMemory(MemoryLog(), network: NoNetwork())

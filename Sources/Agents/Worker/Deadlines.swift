@@ -20,6 +20,7 @@ final class Deadlines: Sendable {
     func run(
         until deadline: ContinuousClock.Instant, _ body: @escaping @Sendable () async throws -> String
     ) async throws -> String? {
+        // Not a child task: the timer needs a handle to cancel it by. It is awaited, and cancelled with its caller.
         let work = Work { try await body() }
         state.withLock { state in
             state.watched[work] = deadline

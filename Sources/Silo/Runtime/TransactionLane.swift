@@ -120,8 +120,10 @@ package actor TransactionLane: SiloActor {
         }
     }
 
-    /// Whether the next transaction would cost more than what is in it. A large one rather commits while others run their turns.
-    private var isSmall: Bool { queue.reduce(0) { $0 + $1.batch.records.count } < 40 }
+    /// With fewer records a transaction costs more than what is in it. A larger one rather commits while others run their turns.
+    private static let worthwhileRecords = 40
+
+    private var isSmall: Bool { queue.reduce(0) { $0 + $1.batch.records.count } < TransactionLane.worthwhileRecords }
 
     private func waitForBusyPartitions() async {
         guard let end = busy.values.max()?.advanced(by: patience) else { return }

@@ -95,12 +95,14 @@ final class TurnExecutor: Sendable {
         }
     }
 
-    /// A few turns of workflows run where their functions do, so that they need not change threads, there and back, for each. Many have more
-    /// of all cores.
+    /// So many turns of workflows run where their functions do, so that they need not change threads, there and back, for each. More of them
+    /// gain more from having all cores.
+    private static let maximumOnFlowThreads = 64
+
     private static func threads(for jobs: [GrainJob]) -> FlowThreads? {
-        guard jobs.count <= 64, jobs.indices.allSatisfy({ jobs[$0].grain.type == WorkflowGrain.type }) else {
-            return nil
-        }
+        guard jobs.count <= maximumOnFlowThreads,
+            jobs.indices.allSatisfy({ jobs[$0].grain.type == WorkflowGrain.type })
+        else { return nil }
         return jobs[0].kind.environment.workflows.threads
     }
 

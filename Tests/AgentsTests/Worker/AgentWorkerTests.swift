@@ -253,18 +253,12 @@ struct AgentWorkerTests {
     @Test("while the broker is away the worker waits, and nothing is lost")
     func brokerAway() async throws {
         try await WorkerCluster.with { cluster in
-            let isReleased = Atomic(false)
-            let begun = Atomic(0)
-            let agent = Agent("test", description: "") { _ in
-                begun.add(1, ordering: .relaxed)
-                while !isReleased.load(ordering: .relaxed) { try await Task.sleep(for: .milliseconds(5)) }
-                return "ok"
-            }
-            try await cluster.withWorker(cluster.configuration(concurrency: 4), [agent]) { _ in
+            let held = HeldAgent()
+            try await cluster.withWorker(cluster.configuration(concurrency: 4), [held.agent]) { _ in
                 try await cluster.send((0..<20).map { cluster.task("w\($0)") })
-                try await eventually("four tasks run") { begun.load(ordering: .relaxed) >= 4 }
+                try await eventually("four tasks run") { held.begun >= 4 }
                 await cluster.stop()
-                isReleased.store(true, ordering: .relaxed)
+                held.release()
                 try await cluster.startAgain()
                 let results = try await cluster.results(20, within: .seconds(90))
                 #expect(results.values.allSatisfy { $0.output == "ok" })
@@ -275,22 +269,17 @@ struct AgentWorkerTests {
     @Test("a slot goes on while its results are on their way, but not for ever")
     func unwrittenResults() async throws {
         try await WorkerCluster.with { cluster in
-            let isReleased = Atomic(false)
-            let begun = Atomic(0)
-            let agent = Agent("test", description: "") { _ in
-                begun.add(1, ordering: .relaxed)
-                while !isReleased.load(ordering: .relaxed) { try await Task.sleep(for: .milliseconds(5)) }
-                return "ok"
-            }
+            let held = HeldAgent()
             // All are there when the worker first asks.
             try await cluster.send((0..<12).map { cluster.task("w\($0)") }, partition: 0)
-            try await cluster.withWorker(cluster.configuration(concurrency: 1), [agent]) { _ in
-                try await eventually("one task runs") { begun.load(ordering: .relaxed) == 1 }
+            try await cluster.withWorker(cluster.configuration(concurrency: 1), [held.agent]) { _ in
+                try await eventually("one task runs") { held.begun == 1 }
                 await cluster.stop()
-                isReleased.store(true, ordering: .relaxed)
-                try await eventually("more have run") { begun.load(ordering: .relaxed) >= PoolMember.maximumUnwritten }
+                held.release()
+                try await eventually("more have run") { held.begun >= PoolMember.maximumUnwritten }
+                // Time for a task that must not begin.
                 try await Task.sleep(for: .milliseconds(200))
-                #expect(begun.load(ordering: .relaxed) == PoolMember.maximumUnwritten)
+                #expect(held.begun == PoolMember.maximumUnwritten)
                 try await cluster.startAgain()
                 _ = try await cluster.results(12, within: .seconds(90))
             }
@@ -430,4 +419,21 @@ struct AgentWorkerTests {
             }
         }
     }
+}
+
+/// An agent whose tasks do not end before it is released.
+private final class HeldAgent: Sendable {
+    private let state = Mutex((begun: 0, isReleased: false))
+
+    var begun: Int { state.withLock { $0.begun } }
+
+    var agent: Agent {
+        Agent("test", description: "") { [self] _ in
+            state.withLock { $0.begun += 1 }
+            while !state.withLock({ $0.isReleased }) { try await Task.sleep(for: .milliseconds(5)) }
+            return "ok"
+        }
+    }
+
+    func release() { state.withLock { $0.isReleased = true } }
 }
