@@ -19,6 +19,14 @@ import Testing
         #expect(try live.use(id(0)) == nil)
     }
 
+    @Test func grainsThatFitAllStay() throws {
+        var live = LiveGrains(limit: 10, byteLimit: 1_000_000)
+        for number in 0..<100 {
+            try live.keep(Counter(), id(number % 10), size: 10)
+            #expect(live.count == min(number + 1, 10))
+        }
+    }
+
     @Test func agingDropsWhatIsNotUsed() throws {
         var live = LiveGrains(limit: 100, byteLimit: 1_000_000)
         for number in 0..<10 { try live.keep(Counter(total: number), id(number), size: 10) }
@@ -39,7 +47,7 @@ import Testing
             #expect(live.bytes <= 10_000)
         }
         try live.keep(Counter(), id(1_000), size: 6_000)
-        #expect(try live.use(id(1_000)) == nil, "larger than a generation")
+        #expect(try live.use(id(1_000)) == nil, "larger than a round")
         for _ in 0..<100 { try live.keep(Counter(), id(1), size: 10) }
         try live.remove(id(1))
         #expect(live.bytes <= 10_000)

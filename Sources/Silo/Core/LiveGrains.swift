@@ -1,39 +1,24 @@
 package import OrchestraCore
 
-/// Decoded grains, so that a busy grain is not decoded at every turn. Bounded in number and bytes: two halves,
-/// the older one is dropped when the younger one has grown to half the limit; a grain that is used moves to the
-/// younger.
+/// Decoded grains, so that a busy grain is not decoded at every turn. Bounded in number and bytes.
+///
+/// Time goes by in rounds: one ends when what has been used in it takes half of the bounds. Once they are exceeded, what has not been used in
+/// this round or the one before is dropped. So grains that fit all stay, and most uses change nothing: while a batch runs, a change is a copy.
 package struct LiveGrains: Sendable {
-    private struct Half: Sendable {
-        var grains: [GrainID: (value: any Grain, size: Int)] = [:]
-        var bytes = 0
-
-        /// Puts a grain in that is not there.
-        mutating func insert(_ value: any Grain, _ grain: GrainID, size: Int) {
-            grains[grain] = (value, size)
-            bytes += size
-        }
-
-        /// - Returns: whether the grain is there and the new value fits in.
-        mutating func replace(_ value: any Grain, _ grain: GrainID, size: Int, limit: Int) -> Bool {
-            guard let place = grains.index(forKey: grain) else { return false }
-            let growth = size - grains.values[place].size
-            guard bytes + growth <= limit else { return false }
-            grains.values[place] = (value, size)
-            bytes += growth
-            return true
-        }
-
-        @discardableResult
-        mutating func remove(_ grain: GrainID) -> (value: any Grain, size: Int)? {
-            guard let removed = grains.removeValue(forKey: grain) else { return nil }
-            bytes -= removed.size
-            return removed
-        }
+    private struct Entry: Sendable {
+        var value: any Grain
+        var size: Int
+        /// In which it was used last.
+        var round: Int
     }
 
-    private var young = Half()
-    private var old = Half()
+    private var entries: [GrainID: Entry] = [:]
+    package private(set) var bytes = 0
+    private var round = 0
+    /// What has been used in this round.
+    private var used = (count: 0, bytes: 0)
+    /// The first round after the last ``age()``.
+    private var agedAt = 0
     private let halfCount: Int
     private let halfBytes: Int
 
@@ -46,55 +31,61 @@ package struct LiveGrains: Sendable {
     }
 
     /// With the same bounds, and nothing in it.
-    package func emptied() -> LiveGrains {
-        var result = self
-        (result.young, result.old) = (Half(), Half())
-        return result
-    }
+    package func emptied() -> LiveGrains { LiveGrains(limit: 2 * halfCount, byteLimit: 2 * halfBytes) }
 
-    package var count: Int { young.grains.count + old.grains.count }
-    package var bytes: Int { young.bytes + old.bytes }
+    package var count: Int { entries.count }
 
     /// The decoded state of a grain, if it is at hand. For turns, which count as uses when their batch is published.
-    subscript(grain: GrainID) -> (any Grain)? { young.grains[grain]?.value ?? old.grains[grain]?.value }
+    subscript(grain: GrainID) -> (any Grain)? { entries[grain]?.value }
 
     /// The decoded state of a grain, if it is at hand.
     package mutating func use(_ grain: GrainID) -> (any Grain)? {
-        if let entry = young.grains[grain] { return entry.value }
-        guard let entry = old.remove(grain) else { return nil }
-        insert(entry.value, grain, size: entry.size)
+        guard let entry = entries[grain] else { return nil }
+        if entry.round != round { keep(entry.value, grain, size: entry.size) }
         return entry.value
     }
 
     /// - Parameter size: the encoded state in bytes, before compression.
     package mutating func keep(_ value: any Grain, _ grain: GrainID, size: Int) {
-        if young.replace(value, grain, size: size, limit: halfBytes) { return }
-        remove(grain)
-        insert(value, grain, size: size)
+        // One that alone would fill a round is decoded each time instead.
+        guard size <= halfBytes else { return remove(grain) }
+        if let earlier = entries.updateValue(Entry(value: value, size: size, round: round), forKey: grain) {
+            discount(earlier)
+        }
+        if used.count >= halfCount || used.bytes + size > halfBytes {
+            beginRound()
+            entries[grain]?.round = round
+        }
+        used = (used.count + 1, used.bytes + size)
+        bytes += size
+        if count > 2 * halfCount || bytes > 2 * halfBytes { drop(before: round - 1) }
     }
 
-    /// Drops what has not been used since the last time, or the time before.
+    /// Drops what has not been used since the last time.
     ///
     /// - Returns: how many.
     @discardableResult
     package mutating func age() -> Int {
-        let dropped = old.grains.count
-        (old, young) = (young, Half())
-        return dropped
+        let before = count
+        drop(before: agedAt)
+        beginRound()
+        agedAt = round
+        return before - count
     }
 
     package mutating func remove(_ grain: GrainID) {
-        young.remove(grain)
-        old.remove(grain)
+        if let entry = entries.removeValue(forKey: grain) { discount(entry) }
     }
 
-    private mutating func insert(_ value: any Grain, _ grain: GrainID, size: Int) {
-        if young.grains.count >= halfCount || young.bytes + size > halfBytes {
-            old = young
-            young = Half()
-        }
-        // One that alone exceeds the bound is decoded each time instead.
-        guard size <= halfBytes else { return }
-        young.insert(value, grain, size: size)
+    private mutating func discount(_ entry: Entry) {
+        bytes -= entry.size
+        if entry.round == round { used = (used.count - 1, used.bytes - entry.size) }
+    }
+
+    private mutating func beginRound() { (round, used) = (round + 1, (0, 0)) }
+
+    private mutating func drop(before round: Int) {
+        entries = entries.filter { $0.value.round >= round }
+        bytes = entries.values.reduce(0) { $0 + $1.size }
     }
 }
