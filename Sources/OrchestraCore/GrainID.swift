@@ -63,7 +63,7 @@ public struct GrainID: Hashable, Sendable, CustomStringConvertible {
 
     /// Whether a text can be the key of a grain.
     package static func isKey(_ text: String) -> Bool {
-        (1...maximumKeyLength).contains(text.utf8.count) && !text.utf8.contains(0)
+        (1...maximumKeyLength).contains(text.utf8.count) && !text.containsNUL
     }
 
     /// Reads `type/key`; the key may itself contain slashes.

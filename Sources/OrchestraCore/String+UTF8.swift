@@ -42,6 +42,12 @@ extension String {
         }
         return (result ?? nil) ?? utf8.elementsEqual(other.utf8)
     }
+
+    /// As `utf8.contains(0)`, which takes several times as long.
+    var containsNUL: Bool {
+        var text = self
+        return text.withUTF8 { $0.contains(0) }
+    }
 }
 
 extension UnsafeBufferPointer<UInt8> {

@@ -19,14 +19,25 @@ package final class RecordCodec: Sendable {
         var schemaID: Int32
     }
 
+    /// A record type that can be encoded.
+    private final class Registration: Sendable {
+        let schemaID: Int32
+        /// Bytes to reserve for a record. Those of a type are much alike: buffers that fit are not moved, and those that are kept waste little.
+        let capacity = Atomic(64)
+
+        init(schemaID: Int32) { self.schemaID = schemaID }
+    }
+
     private struct State {
-        var schemaIDs: [ObjectIdentifier: Int32] = [:]
+        var registrations: [ObjectIdentifier: Registration] = [:]
         var schemas: [ObjectIdentifier: AvroSchema] = [:]
         var routes: [RouteKey: Route] = [:]
     }
 
     /// The zero byte and the schema id.
     private static let headerSize = 5
+    /// One large record shall not make the next one large.
+    private static let maximumReserve = 1024
 
     private let registry: SchemaRegistryClient
     private let names: ClusterNames
@@ -52,7 +63,7 @@ package final class RecordCodec: Sendable {
         }
         let id = try await registry.register(subject: names.registryName(ofSubject: subject), schema: schema)
         state.withLock { state in
-            state.schemaIDs[ObjectIdentifier(Record.self)] = id
+            state.registrations[ObjectIdentifier(Record.self)] = Registration(schemaID: id)
             state.routes[RouteKey(type: ObjectIdentifier(Record.self), schemaID: id)] = .direct
         }
     }
@@ -60,13 +71,18 @@ package final class RecordCodec: Sendable {
     /// - Returns: the record with its schema id in front.
     /// - Throws: ``AvroError``: `notRegistered`, or `malformed` for a fixed value of the wrong size.
     package func encode<Record: AvroRecord>(_ record: Record) throws(AvroError) -> Bytes {
-        guard let id = state.withLock({ $0.schemaIDs[ObjectIdentifier(Record.self)] }) else {
+        guard let registration = state.withLock({ $0.registrations[ObjectIdentifier(Record.self)] }) else {
             throw AvroError(.notRegistered, "\(Record.avroName) was not registered before it was encoded")
         }
-        var writer = AvroWriter(capacity: 256)
-        writer.writeFrame(schemaID: id)
+        let capacity = registration.capacity.load(ordering: .relaxed)
+        var writer = AvroWriter(capacity: capacity)
+        writer.writeFrame(schemaID: registration.schemaID)
         record.write(to: &writer)
-        return try writer.finish()
+        let bytes = try writer.finish()
+        // Seldom written, because all cores read it.
+        let needed = min(bytes.count, RecordCodec.maximumReserve)
+        if needed > capacity || needed < capacity / 2 { registration.capacity.store(needed, ordering: .relaxed) }
+        return bytes
     }
 
     /// Decodes a record, asking the registry for the writer's schema when it is not known yet.

@@ -235,10 +235,10 @@ package struct StreamDescription: Sendable {
 }
 
 private func eventPayload<Event: StreamRecord>(_ payload: TurnPayload) throws -> Event {
-    guard case .event(let any) = payload, let event = unwrapped(any, Event.self) else {
+    guard case .event(let event) = payload else {
         throw OrchestraError(.internalError, "a handler of \(Event.self) was given \(payload)")
     }
-    return event
+    return try unwrapped(event, Event.self)
 }
 
 private func commandPayload<C: GrainCommand>(_ payload: TurnPayload) throws -> C {

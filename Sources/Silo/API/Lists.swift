@@ -222,6 +222,7 @@ package struct TurnLists: Sendable {
 
     /// - Parameter life: of lists that begin now.
     mutating func append(_ elements: [String: [Bytes]], life: Int64) {
+        guard !elements.isEmpty else { return }
         for (name, new) in elements.sorted(by: { $0.key < $1.key }) {
             let place = lists.firstIndex { $0.name == name } ?? lists.endIndex
             if place == lists.endIndex { lists.append(GrainList(name: name, life: life, count: 0)) }

@@ -86,13 +86,24 @@ package enum ChangelogKey: Sendable, Hashable {
         switch self {
         case .claim(let silo): ChangelogKey.claimPrefix + Bytes(silo.utf8)
         case .progress: Bytes("\0progress".utf8)
-        case .grain(let grain): Bytes(grain.description.utf8)
+        case .grain(let grain): ChangelogKey.bytes(of: grain)
         case .replies(let place, let ids): ChangelogKey.repliesPrefix + Bytes("\(place)/\(ids.rawValue)".utf8)
         case .elements(let list, let first):
             ChangelogKey.elementsPrefix + Bytes("\(list.life)/\(first)/\(list.name)/\(list.grain)".utf8)
         case .requests(let grain, let sequence): ChangelogKey.requestsPrefix + Bytes("\(sequence)/\(grain)".utf8)
         case .unknown(let bytes): bytes
         }
+    }
+
+    /// Its description, without making a text of it first: there is one for each grain of each commit.
+    private static func bytes(of grain: GrainID) -> Bytes {
+        var (type, key) = (grain.type.name, grain.key)
+        var bytes: [UInt8] = []
+        bytes.reserveCapacity(type.utf8.count + 1 + key.utf8.count)
+        type.withUTF8 { bytes += $0 }
+        bytes.append(UInt8(ascii: "/"))
+        key.withUTF8 { bytes += $0 }
+        return bytes[...]
     }
 }
 

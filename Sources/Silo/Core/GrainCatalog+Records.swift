@@ -71,8 +71,10 @@ extension GrainCatalog {
 
     private func turns(for event: any StreamRecord, key: String, _ record: ConsumedRecord) throws -> PreparedBatch.Fate
     {
-        if let command = event as? GrainCommandRecord { return try turn(for: command, key: key, record) }
         let topic = record.topicPartition.topic
+        if topic == Topics.commands {
+            return try turn(for: unwrapped(event, GrainCommandRecord.self), key: key, record)
+        }
         let traceParent = record.headers.last { $0.name == "traceparent" }?.value.flatMap(String.init(utf8:))
         return .turns(
             try subscribers[topic, default: []].map { kind in

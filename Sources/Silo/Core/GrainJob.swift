@@ -387,7 +387,8 @@ package struct GrainJob: Sendable {
         // Whether a grain without state gets one must be known before the next turn.
         let state = checksEachTurn || isNew ? try encoded(result.grain) : nil
         let kept = try timersAfter(turn.outputs, input, limit: limits.maximumTimers)
-        let outgoing = try turn.outputs.outgoing + reply(result.reply, to: input.replyAddress, of: turn)
+        var outgoing = turn.outputs.outgoing
+        if let reply = try reply(result.reply, to: input.replyAddress, of: turn) { outgoing.append(reply) }
         if turn.outputs.completes {
             (value, timers, hasCompleted, lists) = (.absent, [], true, TurnLists())
             replies += given.requests.map { GivenReply(requestID: $0.requestId, reply: $0.reply, lifetime: .window) }
@@ -406,18 +407,18 @@ package struct GrainJob: Sendable {
     }
 
     /// The record that tells the teller what its command answered.
-    private func reply(_ payload: Bytes?, to address: ReplyAddress?, of turn: Turn) throws -> [OutgoingRecord] {
+    private func reply(_ payload: Bytes?, to address: ReplyAddress?, of turn: Turn) throws -> OutgoingRecord? {
         guard !(turn.outputs.completes && turn.outputs.awaitsReply) else {
             throw OrchestraError(
                 .invalidArgument, "a turn of \(grain) completes it and wants the reply of a told command",
                 nextStep: "complete it in the turn that takes the reply, or tell without replyTo")
         }
-        guard let address else { return [] }
+        guard let address else { return nil }
         let message = address.reply(payload ?? [], from: grain, at: now, traceParent: turn.traceParent)
         let record = OutgoingRecord(
             topic: Topics.commands, key: message.grainKey, value: try kind.environment.codec.encode(message))
         try record.check(kind.environment.limits)
-        return [record]
+        return record
     }
 
     /// Whether a turn of a grain without state left it as it begins: then nothing is written for it.
@@ -429,6 +430,7 @@ package struct GrainJob: Sendable {
     private func timersAfter(_ outputs: TurnOutputs, _ input: TurnInput, limit: Int) throws -> [GrainTimer] {
         var result = timers
         if case .timer(let timer) = input.source { result.removeAll { $0.name == timer.name } }
+        guard !outputs.timers.isEmpty else { return result }
         for (name, change) in outputs.timers.sorted(by: { $0.key < $1.key }) {
             result.removeAll { $0.name == name }
             if case .set(let instant) = change { result.append(GrainTimer(name: name, dueAt: instant)) }

@@ -167,7 +167,7 @@ package struct TypedKind<G: Grain>: GrainKind {
         guard case .immediate(let body) = bodies[handler] else {
             throw OrchestraError(.unimplemented, "grain type \(type) has no handler \(handler)")
         }
-        var copy = try G.typed(grain)
+        var copy = try unwrapped(grain, G.self)
         let reply = try body(&copy, payload, &turn)
         return HandlerResult(grain: copy, reply: reply)
     }
@@ -178,7 +178,7 @@ package struct TypedKind<G: Grain>: GrainKind {
         guard case .suspending(let body) = bodies[handler] else {
             return try runImmediately(handler, payload, on: grain, turn: &turn)
         }
-        var copy = try G.typed(grain)
+        var copy = try unwrapped(grain, G.self)
         let reply = try await body(&copy, payload, &turn)
         return HandlerResult(grain: copy, reply: reply)
     }
@@ -193,7 +193,7 @@ package struct TypedKind<G: Grain>: GrainKind {
         guard let answer = answers[query] else {
             throw OrchestraError.noHandler("query", query, of: "grain type \(type)", has: queries)
         }
-        return try answer(G.typed(grain), payload, context)
+        return try answer(unwrapped(grain, G.self), payload, context)
     }
 }
 
@@ -205,7 +205,7 @@ extension TypedKind: DurableKind where G.TurnContext == Turn {
     package var stateCodec: StateCodec { format.codec }
 
     package func encode(_ grain: any Grain, over previous: () throws -> EncodedState?) throws -> EncodedState {
-        try format.encode(G.typed(grain), previous, environment.codec)
+        try format.encode(unwrapped(grain, G.self), previous, environment.codec)
     }
 
     package func decode(_ state: EncodedState) throws -> (any Grain)? {
@@ -221,17 +221,10 @@ extension TypedKind: DurableKind where G.TurnContext == Turn {
     }
 }
 
-extension Grain {
-    /// A grain of this type that was kept without its Swift type.
-    static func typed(_ grain: any Grain) throws(OrchestraError) -> Self {
-        guard let typed = unwrapped(grain, Self.self) else {
-            throw OrchestraError(.internalError, "a \(Swift.type(of: grain)) was kept as a grain of type \(type)")
-        }
-        return typed
+/// What an existential holds, which must be of this type. Every turn asks: comparing types is quicker than `as?`, and so is having no optional.
+func unwrapped<Value: Sendable, Known>(_ value: Value, _ type: Known.Type) throws(OrchestraError) -> Known {
+    guard Value.self == Known.self else {
+        throw OrchestraError(.internalError, "a \(Value.self) was kept as a \(Known.self)")
     }
-}
-
-/// What an existential holds, if it is of this type. Every turn asks, and comparing types is quicker than `as?`.
-func unwrapped<Value: Sendable, Known>(_ value: Value, _ type: Known.Type) -> Known? {
-    Value.self == Known.self ? same(value, type) : value as? Known
+    return same(value, type)
 }

@@ -131,18 +131,19 @@ extension Partition {
         ) -> [GrainJob] {
             var (jobs, pages, calls) = ([GrainJob](), ReplyLog.OpenPages(), calls)
             let (groups, sequence) = (prepared.grouped(), state.sequence + 1)
+            let (grains, live, lists) = (state.grains, state.live, state.lists)
             jobs.reserveCapacity(groups.count)
             for (grain, inputs) in groups {
                 guard let kind = catalog.kinds[grain.type] else { continue }
-                let committed = state.grains[grain]
+                let committed = grains[grain]
                 if case .readable(let record) = committed {
-                    calls.lists = state.lists.only(record.lists, of: grain)
+                    calls.lists = lists.only(record.lists, of: grain)
                 } else {
                     calls.lists = ListStore()
                 }
                 jobs.append(
                     GrainJob(
-                        grain: grain, kind: kind, committed: committed, live: state.live[grain], inputs: inputs,
+                        grain: grain, kind: kind, committed: committed, live: live[grain], inputs: inputs,
                         memory: state.memory(of: inputs, of: grain, at: now, open: &pages), now: now,
                         sequence: sequence, calls: calls))
             }

@@ -158,10 +158,13 @@ package struct Partition: Sendable {
     /// Something of these topics has been handled, or there is nothing.
     mutating func trust(_ events: [IntakeEvent]) {
         guard !careful.isEmpty || !backlog.isEmpty else { return }
-        for event in events {
+        // Of records that follow each other in a topic the last says all.
+        var later: String?
+        for event in events.reversed() {
             switch event {
             case .record(let record):
                 let topic = record.topicPartition.topic
+                guard exchange(&later, with: topic) != topic else { continue }
                 careful.remove(topic)
                 // The end of a topic that is written to without a pause is never told.
                 if let end = backlog[topic], record.offset + 1 >= end { backlog[topic] = nil }

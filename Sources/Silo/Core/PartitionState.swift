@@ -2,8 +2,8 @@ import HeapModule
 package import OrchestraCore
 package import OrchestraRecords
 
-/// A grain as it was committed last.
-package enum CommittedGrain: Sendable {
+/// A grain as it was committed last. Indirect: it is looked up and passed on far more often than it is made.
+package indirect enum CommittedGrain: Sendable {
     case readable(GrainStateRecord)
     /// Its envelope could not be read. It is kept untouched in the changelog, and every use of it is an error.
     case unreadable(reason: String)
@@ -104,7 +104,7 @@ package struct PartitionState: Sendable {
         timers = Heap()
         for (grain, value) in grains {
             guard case .readable(let record) = value else { continue }
-            addTimers(of: grain, record, beyond: nil)
+            add(record.timers, of: grain, beyond: [])
         }
         for (key, until) in replies.ends { addEnd(of: key, until) }
         for list in lists.lists where !isKept(list) { delete(list) }
@@ -116,6 +116,7 @@ package struct PartitionState: Sendable {
     package func memory(of inputs: [TurnInput], of grain: GrainID, at now: Timestamp, open: inout ReplyLog.OpenPages)
         -> [String: ReplyLog.Memory]
     {
+        guard inputs.contains(where: \.hasCaller) else { return [:] }
         var memory: [String: ReplyLog.Memory] = [:]
         let forgotten = forgottenCallsEnd
         for case .call(let call) in inputs.lazy.map(\.source) {
@@ -154,7 +155,7 @@ package struct PartitionState: Sendable {
     /// How many decoded states are at hand.
     package var liveCount: Int { live.count }
 
-    /// Drops the decoded states that have not been used since the last time, or the time before; their bytes stay.
+    /// Drops the decoded states that have not been used since the last time; their bytes stay.
     ///
     /// - Returns: how many.
     package mutating func dropIdle() -> Int { live.age() }
@@ -211,9 +212,12 @@ package struct PartitionState: Sendable {
         }
         let previous = put(commit.record.map { .readable($0) }, commit.grain)
         for (list, first, elements) in commit.appended { lists.add(elements, to: list, first: first) }
-        let old: GrainStateRecord? = if case .readable(let old) = previous { old } else { nil }
-        if let lists = old?.lists { deleteLists(of: commit.grain, lists) }
-        if let record = commit.record, !record.timers.isEmpty { addTimers(of: commit.grain, record, beyond: old) }
+        var known: [GrainTimer] = []
+        if case .readable(let old) = previous {
+            deleteLists(of: commit.grain, old.lists)
+            known = old.timers
+        }
+        if let timers = commit.record?.timers, !timers.isEmpty { add(timers, of: commit.grain, beyond: known) }
     }
 
     // MARK: Helpers
@@ -229,9 +233,9 @@ package struct PartitionState: Sendable {
         }
     }
 
-    private mutating func addTimers(of grain: GrainID, _ record: GrainStateRecord, beyond old: GrainStateRecord?) {
+    private mutating func add(_ new: [GrainTimer], of grain: GrainID, beyond known: [GrainTimer]) {
         guard knownTypes.contains(grain.type) else { return }
-        for timer in record.timers where old?.timers.contains(timer) != true {
+        for timer in new where !known.contains(timer) {
             timers.insert(TimerEntry(dueAt: timer.dueAt, subject: .timer(grain, name: timer.name)))
         }
     }
