@@ -70,6 +70,7 @@ certify-built: examples-built
 	@chrt --idle 0 swift build $(release) --product peer-fuzz
 	@chrt --idle 0 swift build $(release) --product membership-sim
 	@chrt --idle 0 swift build $(release) --product ownership-sim
+	@chrt --idle 0 swift build $(release) --product avro-benchmark
 
 certify: certify-built  ## prove what takes longer: the examples, fuzzers, simulations, foreign clients, chaos, all tests of clusters
 	@scripts/certify

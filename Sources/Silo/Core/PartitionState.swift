@@ -2,8 +2,8 @@ import HeapModule
 package import OrchestraCore
 package import OrchestraRecords
 
-/// A grain as it was committed last. Indirect: it is looked up and passed on far more often than it is made.
-package indirect enum CommittedGrain: Sendable {
+/// A grain as it was committed last. Not indirect: a search looks at all of them, and would take twice as long.
+package enum CommittedGrain: Sendable {
     case readable(GrainStateRecord)
     /// Its envelope could not be read. It is kept untouched in the changelog, and every use of it is an error.
     case unreadable(reason: String)

@@ -17,7 +17,10 @@ extension Silo {
         own.isEverywhere = false
         let question = try SiloMessage.search(own).request(timeLeft: min(request.timeLeft, Silo.patience))
         let answers = await withTaskGroup(of: FoundGrains?.self) { group in
-            group.addTask { await self.search(wanted, partitions, within: question.timeLeft) }
+            // Where the partitions are, or each grain that is asked would be two changes of threads.
+            group.addTask(executorPreference: executor.forTasks) {
+                await self.search(wanted, partitions, within: question.timeLeft)
+            }
             for silo in others {
                 group.addTask {
                     guard let reply = try? await self.network?.send(question, to: silo) else { return nil }
