@@ -37,20 +37,27 @@ package struct GrainSearch: Sendable, Equatable, Codable {
     /// Whether the first of two comes before the other.
     func isOrdered(_ left: Place, _ right: Place) -> Bool { isOldestFirst ? left < right : right < left }
 
-    private func matches(_ listing: GrainListing, _ place: Place) -> Bool {
-        (tenant?.owns(place.key) ?? true) && (name == nil || name == listing.name)
-            && (statuses.isEmpty || statuses.contains(listing.status))
+    private func matches(_ listing: GrainListing) -> Bool {
+        (name == nil || name == listing.name) && (statuses.isEmpty || statuses.contains(listing.status))
             && (!asks || listing.asks) && (since.map { $0 <= listing.at } ?? true)
-            && (after.map { isOrdered($0, place) } ?? true)
+    }
+
+    private func matches(_ grain: GrainID, _ place: Place) -> Bool {
+        grain.type.name == type && (tenant?.owns(grain.key) ?? true) && (after.map { isOrdered($0, place) } ?? true)
     }
 
     /// The first ones of a partition.
     func places(in state: PartitionState) -> [Place] {
         var (found, last): ([Place], Place?) = ([], nil)
-        for (grain, value) in state.grains where grain.type.name == type {
-            guard case .readable(let record) = value, let listing = record.listing else { continue }
+        let grains = state.grains
+        // The listing first, which lies in the table: a copy of a grain's key or record waits for memory that nobody has touched for long.
+        for index in grains.indices {
+            guard let listing = grains.values[index].listing else { continue }
+            if let last, isOldestFirst ? listing.at > last.at : listing.at < last.at { continue }
+            guard matches(listing) else { continue }
+            let grain = grains.keys[index]
             let place = Place(at: listing.at, key: grain.key)
-            guard last.map({ isOrdered(place, $0) }) ?? true, matches(listing, place) else { continue }
+            guard matches(grain, place) else { continue }
             found.append(place)
             // There may be a hundred thousand, and few are wanted.
             if found.count == limit * 4 {
@@ -62,6 +69,10 @@ package struct GrainSearch: Sendable, Equatable, Codable {
     }
 
     private func first(of places: [Place]) -> [Place] { Array(places.sorted(by: isOrdered).prefix(limit)) }
+}
+
+extension CommittedGrain {
+    fileprivate var listing: GrainListing? { if case .readable(let record) = self { record.listing } else { nil } }
 }
 
 /// What was found.
