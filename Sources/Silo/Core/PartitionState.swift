@@ -2,7 +2,7 @@ import HeapModule
 package import OrchestraCore
 package import OrchestraRecords
 
-/// A grain as it was committed last. Not indirect: a search looks at all of them, and would take twice as long.
+/// A grain as it was committed last.
 package enum CommittedGrain: Sendable {
     case readable(GrainStateRecord)
     /// Its envelope could not be read. It is kept untouched in the changelog, and every use of it is an error.
