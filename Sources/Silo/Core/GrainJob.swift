@@ -430,10 +430,12 @@ package struct GrainJob: Sendable {
     private func timersAfter(_ outputs: TurnOutputs, _ input: TurnInput, limit: Int) throws -> [GrainTimer] {
         var result = timers
         if case .timer(let timer) = input.source { result.removeAll { $0.name == timer.name } }
-        guard !outputs.timers.isEmpty else { return result }
-        for (name, change) in outputs.timers.sorted(by: { $0.key < $1.key }) {
-            result.removeAll { $0.name == name }
-            if case .set(let instant) = change { result.append(GrainTimer(name: name, dueAt: instant)) }
+        // Most turns change none, and sorting nothing has its price.
+        if !outputs.timers.isEmpty {
+            for (name, change) in outputs.timers.sorted(by: { $0.key < $1.key }) {
+                result.removeAll { $0.name == name }
+                if case .set(let instant) = change { result.append(GrainTimer(name: name, dueAt: instant)) }
+            }
         }
         guard result.count <= limit else {
             throw OrchestraError(.tooLarge, "\(grain) would have \(result.count) timers, over \(limit)")
