@@ -430,6 +430,7 @@ private final class HeldAgent: Sendable {
     var agent: Agent {
         Agent("test", description: "") { [self] _ in
             state.withLock { $0.begun += 1 }
+            // By sleeping, so that it also ends when a test that has failed cancels its worker.
             while !state.withLock({ $0.isReleased }) { try await Task.sleep(for: .milliseconds(5)) }
             return "ok"
         }
