@@ -70,6 +70,19 @@ import Testing
         #expect(checker.violations.isEmpty)
     }
 
+    /// The new seeds know only each other, and answer every probe, so nobody is taken for dead. Each node agrees with some of
+    /// its neighbours: its digest does not keep differing.
+    @Test(arguments: seeds, [4, 5, 12]) func seedsThatRestartTogetherFindTheOthersAtOnce(seed: UInt64, count: Int) {
+        let (cluster, checker) = cluster(count, seed: seed)
+        for node in [0, 1] {
+            cluster.crash(node)
+            cluster.start(node, generation: 2, seeds: [0, 1])
+        }
+        let agreed = cluster.run(until: cluster.time + 2_000_000) { $0.isAgreed }
+        #expect(agreed, "they know \(cluster.nodes.map(\.membership.table.liveCount)) members")
+        #expect(checker.violations.isEmpty)
+    }
+
     @Test(arguments: seeds) func aPartitionOfTwoMinutesHealsByItself(seed: UInt64) {
         let (cluster, checker) = cluster(6, seed: seed)
         checker.disturbedAt = Array(repeating: .max / 2, count: 6)

@@ -49,10 +49,10 @@ extension Membership {
         switch message.body {
         case .ping(let sequence):
             answerPing(sequence, from: sender)
-            compareDigest(message.digest, of: sender)
+            compareDigest(of: message, from: sender)
         case .ack(let sequence):
             takeAck(sequence, from: sender)
-            compareDigest(message.digest, of: sender)
+            compareDigest(of: message, from: sender)
         case .pingRequest(let sequence, let subject): help(sender, sequence: sequence, subject: subject)
         case .pingReport(let sequence, let answered): takeReport(sequence: sequence, answered: answered)
         case .gossip, .refused: break

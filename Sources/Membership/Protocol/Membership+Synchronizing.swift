@@ -4,14 +4,18 @@ import OrchestraSeededRandom
 
 extension Membership {
     /// Digests that keep differing mean that something was lost, or that more is new than gossip carries.
-    mutating func compareDigest(_ digest: UInt64, of sender: NodeID) {
+    ///
+    /// A sender whose generation is not in the table is not waited for. It may have joined others who know nobody here, as
+    /// seeds do that restart together, and then the neighbours that agree with this node keep the count from growing.
+    mutating func compareDigest(of message: Message, from sender: NodeID) {
         guard phase == .member else { return }
-        guard digest != table.digest else {
+        guard message.digest != table.digest else {
             synchronizer.mismatches = 0
             return
         }
         synchronizer.mismatches += 1
-        guard synchronizer.mismatches >= 4, case .idle = synchronizer.state,
+        let isStranger = table[sender]?.record.generation != message.generation
+        guard isStranger || synchronizer.mismatches >= 4, case .idle = synchronizer.state,
             now - synchronizer.lastStartedAt >= settings.repairInterval
         else { return }
         synchronizer.mismatches = 0
