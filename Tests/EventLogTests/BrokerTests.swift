@@ -200,6 +200,28 @@ struct BrokerTests {
         }
     }
 
+    /// A batch for each record, so that several are written and not yet answered whenever the connection breaks.
+    @Test func recordsWhoseAnswersAreLostAreWrittenOnceAndInOrder() async throws {
+        try await TestBroker.with { broker in
+            try await broker.create(topic)
+            let producer = try Producer(
+                await broker.configuration(properties: ["batch.num.messages": "1"]), logger: quiet)
+            let consumer = try PartitionConsumer(
+                await broker.configuration(), isolation: .readUncommitted, logger: quiet)
+            let intake = try await consumer.open([partition: .beginning])
+            let expected = (0..<3_000).map { "\($0)" }
+            async let outcomes = producer.send(expected.map { .text($0, to: "t") })
+            for _ in 0..<3 {
+                _ = try await intake.records(100)
+                await broker.breakConnections()
+            }
+            #expect(try await outcomes.map { try $0.get() } == Array(0..<3_000))
+            #expect(try await all(broker, .readUncommitted) == expected)
+            await consumer.close()
+            await producer.close(timeout: .seconds(5))
+        }
+    }
+
     @Test func aSleepingReaderHearsOfARecordWithinMilliseconds() async throws {
         try await TestBroker.with { broker in
             try await broker.create(topic)

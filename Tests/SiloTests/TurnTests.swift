@@ -96,6 +96,15 @@ import Testing
         #expect(letter.attempts == 1, "it would not fit the second time either")
     }
 
+    @Test func aTimerOverTheLimitIsAnErrorOfTheTurn() async throws {
+        let bench = try PartitionBench { $0.maximumTimers = 1 }
+        try bench.order("ring 3600000", key: "a")
+        try bench.order("ring 7200000", key: "a")
+        try bench.order("break", key: "a")
+        try await bench.serveUntilIdle()
+        #expect(try bench.deadLetters.map(\.code) == ["tooLarge"], "one that replaces another is none more")
+    }
+
     @Test func aDeadLetterIsTruncated() async throws {
         let bench = try PartitionBench { $0.deadLetterPayload = 100 }
         try bench.order("throw " + String(repeating: "y", count: 5_000), key: "long")
