@@ -135,6 +135,35 @@ import Testing
         #expect(directives.contains { if case .left = $0 { true } else { false } })
     }
 
+    @Test func whoLeavesDoesNotJoinAnewBecauseItsVerdictWasWrong() {
+        var node = TestNode(others: 1)
+        _ = node.run(for: .seconds(20))
+        #expect(node.status("node-1") == .dead)
+        let directives = node.step(.leave) + node.receive(from: "node-1") + node.run(for: .seconds(1))
+        #expect(directives.newGeneration == nil)
+        #expect(directives.contains { if case .left = $0 { true } else { false } })
+    }
+
+    /// The accuser has joined anew and forgotten it, and the rumor has got no further.
+    @Test func aSuspectThatIsNoNeighbourIsToldBeforeTheWordOfOneBecomesAVerdict() throws {
+        var node = TestNode(others: 40)
+        let stranger = try #require(
+            (1...40).map { NodeID("node-\($0)") }.first { !node.membership.neighbours.contains($0) })
+        let accuser = node.membership.neighbours[0]
+        let accusation = Accusation(accuser: accuser, isRefusal: false)
+        let rumor = Rumor(record: brief(stranger.name, status: .suspect), accusations: [accusation])
+        _ = node.receive(rumors: [rumor], from: accuser.name)
+        var told: [Rumor] = []
+        while told.isEmpty, node.status(stranger.name) == .suspect {
+            let directives = node.step(.wake, after: .milliseconds(5))
+            told = directives.sent(to: stranger.name).flatMap(\.rumors)
+            for case .send(let message, let to, _) in directives {
+                if case .ping(let sequence) = message.body { _ = node.receive(.ack(sequence: sequence), from: to.name) }
+            }
+        }
+        #expect(told == [rumor])
+    }
+
     @Test func clientsAreListedButNotPartOfTheView() {
         var node = TestNode()
         _ = node.receive(rumors: [Rumor(record: record("gateway-1", role: .gateway))], from: "node-1")

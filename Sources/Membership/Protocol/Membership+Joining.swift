@@ -104,6 +104,8 @@ extension Membership {
     /// The first times that happens at once; if it happens again and again the node waits, so that a half-broken one
     /// does not make the cluster's view oscillate.
     mutating func forgetAndRejoin() {
+        // Who leaves takes its verdicts along.
+        guard own.status != .left else { return }
         let contacts = contactAddresses()
         table = MemberTable()
         suspicions = [:]

@@ -26,6 +26,7 @@ extension Membership {
         for subject in suspicions.filter({ $0.value.isOwn && !expander.contains($0.key) }).keys.sorted().prefix(4) {
             probe(subject)
         }
+        tellLingeringSuspects()
     }
 
     mutating func probe(_ subject: NodeID) {

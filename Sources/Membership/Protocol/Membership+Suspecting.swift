@@ -66,6 +66,14 @@ extension Membership {
         return suspicion.accusations.count >= settings.accusersForShortest
     }
 
+    /// An accusation that nobody has confirmed or refuted in half of its time may have been lost on its way to the subject.
+    mutating func tellLingeringSuspects() {
+        guard !suspicions.isEmpty else { return }
+        let horizon = now - settings.suspicionBounds(siloCount: table.liveSiloCount).longest / 2
+        let lingering = suspicions.filter { $1.accusations.count == 1 && !$1.isOwn && $1.startedAt <= horizon }
+        for subject in lingering.keys.sorted().prefix(4) { send(.gossip, to: subject) }
+    }
+
     mutating func updateNextSuspicion() {
         nextSuspicionAt = suspicions.values.reduce(.distantFuture) { min($0, $1.deadline) }
     }
