@@ -46,9 +46,11 @@ package struct GrainSearch: Sendable, Equatable, Codable {
         grain.type.name == type && (tenant?.owns(grain.key) ?? true) && (after.map { isOrdered($0, place) } ?? true)
     }
 
-    /// The first ones of a partition.
-    func places(in state: PartitionState) -> [Place] {
-        var (found, last): ([Place], Place?) = ([], nil)
+    /// The first ones of a partition and of those before it, in their order.
+    ///
+    /// - Parameter earlier: what this has returned for the partition before.
+    func places(in state: PartitionState, besides earlier: [Place]) -> [Place] {
+        var (found, last) = (earlier, earlier.count == limit ? earlier.last : nil)
         let grains = state.grains
         // The listing first, which lies in the table: a copy of a grain's key or record waits for memory that nobody has touched for long.
         for index in grains.indices {
@@ -60,7 +62,7 @@ package struct GrainSearch: Sendable, Equatable, Codable {
             guard matches(grain, place) else { continue }
             found.append(place)
             // There may be a hundred thousand, and few are wanted.
-            if found.count == limit * 4 {
+            if found.count == limit * 2 {
                 found = first(of: found)
                 last = found.last
             }

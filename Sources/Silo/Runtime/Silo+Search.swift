@@ -40,12 +40,12 @@ extension Silo {
     ) async -> FoundGrains {
         var (places, found): ([GrainSearch.Place], FoundGrains) = ([], FoundGrains())
         for runtime in await partitions.runtimes {
-            guard let some = await runtime.places(wanted) else { continue }
+            guard let first = await runtime.places(wanted, besides: places) else { continue }
             found.partitions.insert(runtime.number)
-            places += some
+            places = first
         }
         let end = configuration.clocks.monotonic() + timeLeft
-        for place in places.sorted(by: wanted.isOrdered).prefix(wanted.limit) {
+        for place in places {
             guard let type = try? GrainType(wanted.type), let grain = try? GrainID(type: type, key: place.key) else {
                 continue
             }
@@ -68,7 +68,7 @@ extension Silo {
 
 extension PartitionRuntime {
     /// `nil` if the partition is not served.
-    fileprivate func places(_ wanted: GrainSearch) -> [GrainSearch.Place]? {
-        partition.isServing ? wanted.places(in: partition.state) : nil
+    fileprivate func places(_ wanted: GrainSearch, besides earlier: [GrainSearch.Place]) -> [GrainSearch.Place]? {
+        partition.isServing ? wanted.places(in: partition.state, besides: earlier) : nil
     }
 }
