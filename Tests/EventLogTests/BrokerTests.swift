@@ -211,10 +211,12 @@ struct BrokerTests {
             let intake = try await consumer.open([partition: .beginning])
             let expected = (0..<3_000).map { "\($0)" }
             async let outcomes = producer.send(expected.map { .text($0, to: "t") })
+            var broken = 0
             for _ in 0..<3 {
                 _ = try await intake.records(100)
-                await broker.breakConnections()
+                broken += await broker.breakConnections()
             }
+            #expect(broken >= 2, "those of the producer and the consumer, at least once")
             #expect(try await outcomes.map { try $0.get() } == Array(0..<3_000))
             #expect(try await all(broker, .readUncommitted) == expected)
             await consumer.close()

@@ -46,15 +46,17 @@ actor TestBroker {
     }
 
     /// Ends the connections of this process to the broker, as a network may. A broker that stops would answer what it has taken.
-    func breakConnections() {
+    ///
+    /// - Returns: how many there were.
+    func breakConnections() -> Int {
         let descriptors = (try? FileManager.default.contentsOfDirectory(atPath: "/proc/self/fd")) ?? []
-        for descriptor in descriptors.compactMap(Int32.init) {
+        return descriptors.compactMap(Int32.init).count { descriptor in
             var (peer, size) = (sockaddr_in(), socklen_t(MemoryLayout<sockaddr_in>.size))
             let failed = withUnsafeMutablePointer(to: &peer) {
                 $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { getpeername(descriptor, $0, &size) }
             }
-            guard failed == 0, peer.sin_family == AF_INET, peer.sin_port.bigEndian == port else { continue }
-            shutdown(descriptor, Int32(SHUT_RDWR))
+            guard failed == 0, peer.sin_family == AF_INET, peer.sin_port.bigEndian == port else { return false }
+            return shutdown(descriptor, Int32(SHUT_RDWR)) == 0
         }
     }
 
