@@ -106,6 +106,8 @@ import Testing
             bench.clock.advance(.seconds(30 * 3_600))
             deleteUnseen(bench, recordAt: 0)
             try await eventually("it does not know the grain any more") { grainCount(bench) == 0 }
+            // It is in that state before it has opened the changelog.
+            try await eventually("it reads anew") { bench.log.changelogOpenings > 1 }
             try await eventually("it follows") { bench.lifecycleState == .following }
             #expect(bench.log.changelogOpenings == 2)
             #expect(bench.stateBytes == 0)
