@@ -39,7 +39,7 @@ rounds() ->
             Count = lists:sum([receive {'DOWN', Monitor, _, _, {made, Calls}} -> Calls end || {_, Monitor} <- Callers]),
             io:format("~b ~b ~b~n", [Count, at(Count div 2, Times, 1), at(Count * 99 div 100, Times, 1)]),
             rounds();
-        _ ->
+        Ended when Ended == eof; Ended == {error, terminated} ->
             halt()
     end.
 

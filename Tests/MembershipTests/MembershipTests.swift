@@ -132,7 +132,7 @@ import Testing
             #expect(directives.sent(to: peer).flatMap(\.rumors).contains { $0.record.status == .left })
         }
         directives = node.run(for: .seconds(1))
-        #expect(directives.contains { if case .left = $0 { true } else { false } })
+        #expect(directives.hasLeft)
     }
 
     @Test func whoLeavesDoesNotJoinAnewBecauseItsVerdictWasWrong() {
@@ -141,7 +141,7 @@ import Testing
         #expect(node.status("node-1") == .dead)
         let directives = node.step(.leave) + node.receive(from: "node-1") + node.run(for: .seconds(1))
         #expect(directives.newGeneration == nil)
-        #expect(directives.contains { if case .left = $0 { true } else { false } })
+        #expect(directives.hasLeft)
     }
 
     /// The accuser has joined anew and forgotten it, and the rumor has got no further.

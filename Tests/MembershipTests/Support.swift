@@ -87,6 +87,8 @@ extension [MembershipDirective] {
         compactMap { directive in if case .observed(let observation) = directive { observation } else { nil } }
     }
 
+    var hasLeft: Bool { contains { if case .left = $0 { true } else { false } } }
+
     var newGeneration: UInt64? {
         for case .generationChanged(let generation) in self { return generation }
         return nil
