@@ -128,8 +128,11 @@ lint:  ## check formatting, scripts, generated code and project conventions
 format:  ## rewrite the Swift sources in the project's format
 	@swift format --in-place --recursive Package.swift Sources Tests Examples Benchmarks
 
-bench: build  ## run the benchmarks: calls, streams, commands, workflows, gateways, failure detection, Avro
+# The build after support-desk passes $(debug) to replace the cached release build plan of the examples package.
+bench: build  ## run the benchmarks: calls, streams, commands, workflows, gateways, failure detection, Avro, agents
 	@scripts/setup --bench
+	@swift build $(release) $(examples) --product support-desk
+	@swift build $(release) $(debug) --product chaos-orchestra
 	@swift build $(release) --product TransportBenchmark
 	@swift build $(release) --product StreamBenchmark
 	@swift build $(release) --product avro-benchmark
@@ -141,6 +144,8 @@ bench: build  ## run the benchmarks: calls, streams, commands, workflows, gatewa
 	@Benchmarks/gateways
 	@.venv/bin/python Benchmarks/membership --nodes 5
 	@Benchmarks/avro
+	@Benchmarks/agents
+	@Benchmarks/frameworks
 
 clean:  ## remove build products (not data)
 	@rm -rf .build

@@ -99,6 +99,7 @@ final class AvroCValue {
         cavro_get_by_index(&value, 4, &field, nil)
         cavro_set_long(&field, event.acceptedAt.millisecondsSinceEpoch)
         set(5, event.gateway)
+        set(12, event.fairnessKey)
         cavro_get_by_index(&value, 6, &field, nil)
         var branch = avro_value_t()
         cavro_set_branch(&field, 1, &branch)

@@ -20,6 +20,8 @@ public struct Agent: Sendable {
     public let description: String
     /// The pool whose workers run the agent.
     public let pool: AgentPool
+    /// The maximum number of tasks of this agent that one worker runs at a time, or `nil` to use `agent.concurrency`.
+    public let concurrency: Int?
     /// Runs one task and returns its output.
     ///
     /// It runs again after a retryable error, as the step's `RetryPolicy` allows, and after a crash of its worker. It
@@ -51,22 +53,25 @@ public struct Agent: Sendable {
     ///     program.
     ///   - description: A description for people and models. The default is empty.
     ///   - pool: The pool whose workers run the agent. Start workers for a custom pool with `agent --pool`.
+    ///   - concurrency: The maximum number of tasks that one worker runs at a time. The default is the setting
+    ///     `agent.concurrency`, or else 4,096.
     ///   - run: A closure that runs one task and returns its output.
     public init(
-        _ name: String, description: String = "", pool: AgentPool = .default,
+        _ name: String, description: String = "", pool: AgentPool = .default, concurrency: Int? = nil,
         run: @escaping @Sendable (AgentContext) async throws -> String
     ) {
         precondition(Agent.isValid(name), "Invalid agent name \"\(name)\". Use 1 to 100 of A-Z a-z 0-9 . _ -")
         self.name = name
         self.description = description
         self.pool = pool
+        self.concurrency = concurrency.map { max($0, 1) }
         self.run = run
     }
 
     /// Wraps an activity, so that a worker can run it.
     package init(_ activity: any AnyActivity) {
         let definition = activity.definition
-        self.init(definition.name, pool: definition.pool) { task in
+        self.init(definition.name, pool: definition.pool, concurrency: definition.concurrency) { task in
             let context = ActivityContext(
                 idempotencyKey: task.taskID, workflowID: task.workflowID, attempt: task.attempt,
                 deadline: task.deadline,
@@ -107,6 +112,9 @@ public struct AgentContext: Sendable {
     private let recorder: ReportRecorder
     /// The MCP servers whose tools agents may use, by name. In tests it is `nil`, and agents run without those tools.
     var servers: [String: MCPServer]?
+    /// The transcripts that this worker has read before.
+    var transcripts: TranscriptCache?
+    let cancellation = CancellationGate()
 
     package init(
         taskID: String, workflowID: String, workflow: String? = nil, input: String, attempt: Int = 1,

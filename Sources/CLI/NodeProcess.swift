@@ -75,7 +75,7 @@ enum NodeProcess {
             // Services stop in reverse order, so the exporter also sends the node's last spans.
             services: (exporter.map { [$0] } ?? []) + [node, readiness], gracefulShutdownSignals: [.sigint, .sigterm],
             logger: context.logger)
-        configuration.maximumGracefulShutdownDuration = stopLimit
+        configuration.maximumGracefulShutdownDuration = stopLimit + context.drainTimeout
         context.logger.info("Starting", metadata: ["node": "\(node.name)", "version": "\(orchestraVersion)"])
         try await ServiceGroup(configuration: configuration).run()
         context.logger.info("Stopped", metadata: ["node": "\(node.name)"])

@@ -44,6 +44,8 @@ public protocol OrchestraApplication {
     static var agents: [Agent] { get }
     /// The activities that the application's workflows run. The default is none.
     static var activities: Activities { get }
+    /// The external topics that the application consumes or publishes to. The default is none.
+    static var topics: [TopicRoute] { get }
     /// The model for agents and prompts that do not name one from the configuration.
     ///
     /// The default is `nil`, in which case the environment and `agent.model` select the model.
@@ -63,6 +65,8 @@ extension OrchestraApplication {
     public static var agents: [Agent] { [] }
     /// The default activities, which are none.
     public static var activities: [any AnyActivity] { [] }
+    /// The default external topics, which are none.
+    public static var topics: [TopicRoute] { [] }
     /// The default model, which is `nil`, so that the configuration selects the model.
     public static var model: (any ChatCompletion)? { nil }
 
@@ -100,6 +104,7 @@ extension Orchestra {
             workflows: try part("workflows", Application.workflows, as: [any Workflow.Type].self),
             agents: Application.agents,
             activities: try part("activities", Application.activities, as: [any AnyActivity].self),
+            topics: Application.topics,
             model: try part("model", Application.model, as: (any ChatCompletion)?.self))
     }
 }

@@ -40,6 +40,9 @@ public struct AgentPool: Hashable, Sendable, ExpressibleByStringLiteral, CustomS
 
     package static let defaultTopic = "agent-tasks"
 
+    /// Whether a topic carries the tasks of a pool.
+    package static func isTaskTopic(_ topic: String) -> Bool { topic.prefix { $0 != "." } == defaultTopic }
+
     private static func isAllowed(_ byte: UInt8) -> Bool {
         switch byte {
         case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),

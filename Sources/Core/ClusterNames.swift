@@ -58,7 +58,8 @@ package struct ClusterNames: Sendable, Hashable {
             nextStep: "Give the stream another name, or change kafka.prefix.")
     }
 
-    private static func isRuntimeTopic(_ topic: String) -> Bool {
+    /// Whether a topic has a name that is reserved for the runtime.
+    package static func isRuntimeTopic(_ topic: String) -> Bool {
         runtimeTopicStems.contains(topic.prefix { $0 != "." })
     }
 

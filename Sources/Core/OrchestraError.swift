@@ -77,8 +77,12 @@ public struct OrchestraError: Error, Sendable, CustomStringConvertible {
         public static let missingWorkflowVersion = Code(rawValue: "missingWorkflowVersion")
         /// A grain's turn took longer than its time limit and was abandoned.
         public static let turnTimedOut = Code(rawValue: "turnTimedOut")
-        /// An input has crashed several silos, so it is no longer processed.
+        /// An input has crashed several silos, or a task several workers, so it is no longer processed.
         public static let poisonMessage = Code(rawValue: "poisonMessage")
+        /// A worker crashed during an attempt of a task. The task is retried.
+        package static let workerCrashed = Code(rawValue: "workerCrashed")
+        /// A later message interrupted a conversation's answer.
+        public static let interrupted = Code(rawValue: "interrupted")
 
         /// Returns the code that identifies errors of one of your own Swift types: the type's name.
         ///

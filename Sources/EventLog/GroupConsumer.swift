@@ -64,8 +64,8 @@ package final class GroupConsumer: Sendable {
         defaults["max.poll.interval.ms"] = "\(max(300_000, session))"
         // A long fetch wait adds little latency, because a rebalance involves waiting for the group anyway.
         defaults["fetch.wait.max.ms"] = "500"
-        // Quickly discover a topic that is created after its consumers have started.
-        defaults["topic.metadata.refresh.interval.ms"] = "10000"
+        // Quickly discover new partitions, and a topic that is created after its consumers have started.
+        defaults["topic.metadata.refresh.interval.ms"] = "2000"
         var properties = ClientConfiguration(configuration, role: .consumer, defaults: defaults, fixed: fixed)
         properties.events = RD_KAFKA_EVENT_ERROR | RD_KAFKA_EVENT_REBALANCE
         pacer = Mutex(properties.makePacer())
@@ -168,6 +168,25 @@ package final class GroupConsumer: Sendable {
 
     /// Whether Kafka is unreachable or was unreachable a moment ago. If so, the outage explains any lost partitions.
     package var isKafkaUnavailable: Bool { client.outage.explainsFailure() }
+
+    /// Gives the partitions back to the group, even if the consumer has an `instanceID`. Only ``close()`` may follow.
+    ///
+    /// The method returns when the consumer has asked to leave the group, or when the task is cancelled.
+    package func unsubscribe() async {
+        client.enqueue { _ = rd_kafka_unsubscribe($0) }
+        // librdkafka leaves after the revocation has been acknowledged, and reports that only by clearing the member id.
+        while !Task.isCancelled {
+            let isMember = try? await client.run { [self] handle throws(EventLogError) in
+                if let change = poll(maximum: .max).change { _ = membership.apply(change, handle) }
+                membership.acknowledgeRevocation(handle)
+                guard let id = rd_kafka_memberid(handle) else { return false }
+                defer { rd_kafka_mem_free(handle, id) }
+                return id.pointee != 0
+            }
+            guard isMember == true else { return }
+            try? await Task.sleep(for: .milliseconds(10))
+        }
+    }
 
     /// Leaves the group and closes the consumer. The group reassigns its partitions immediately, unless the consumer
     /// has an `instanceID`.

@@ -91,6 +91,15 @@ package final class TransactionalProducer: Sendable {
         try await client.run { [transactions] in transactions.commit($0, records) }
     }
 
+    /// Refreshes the producer's metadata of a topic, so that it can write to partitions that were added.
+    ///
+    /// - Returns: The number of partitions, or `nil` if the broker has not reported it within a second.
+    package func refreshPartitionCount(of topic: String) async -> Int32? {
+        try? await client.run { [client] handle throws(EventLogError) in
+            try Metadata.partitionCount(of: topic, handle, client, timeoutMilliseconds: 1_000)
+        }
+    }
+
     /// Waits for a commit in progress and closes the producer. The next owner's `initialize` aborts any open
     /// transaction.
     package func close() async {

@@ -41,6 +41,7 @@ enum APISchemas {
                     ]
                 ),
                 ("reasoning", ["type": "boolean"]),
+                ("ifBusy", ["enum": .array(BusyPolicy.allCases.map { .string($0.rawValue) } + [.null])]),
             ], required: ["agent", "text"], isClosed: true)
         let hasText: JSONValue = ["properties": ["text": someText]]
         let hasAttachment: JSONValue = ["properties": ["attachments": ["minItems": 1]], "required": ["attachments"]]
@@ -85,7 +86,7 @@ enum APISchemas {
                         ("name", text), ("kind", text), ("target", text),
                         ("status", ["enum": ["waiting", "completed", "failed", "cancelled"]]), ("attempts", count),
                         ("worker", textOrNull), ("queuedAt", time), ("startedAt", time), ("finishedAt", time),
-                        ("output", [:]), ("error", text), ("workflowId", text), ("approval", text),
+                        ("output", [:]), ("error", text), ("progress", text), ("workflowId", text), ("approval", text),
                         ("approvalRequest", .reference("ApprovalRequest")),
                     ], required: ["name", "kind", "status"])
             ),
@@ -158,6 +159,12 @@ enum APISchemas {
                 object(
                     [("from", text), ("input", [:]), ("id", ["anyOf": [id, ["type": "null"]]])], required: ["from"],
                     isClosed: true)
+            ),
+            (
+                "SignalWithStart",
+                object(
+                    [("workflow", someText), ("input", [:]), ("signal", someText), ("value", [:])],
+                    required: ["workflow", "input", "signal"], isClosed: true)
             ),
             (
                 "ApprovalRequest",

@@ -97,6 +97,31 @@ struct GatewayAPI: Sendable {
                 for: .runWorkflows,
                 or: [.manageWorkflows], body: [:],
                 needsBody: false, status: .accepted, answer: ["type": "object"]), actions.signal)
+        routes.post(
+            "/v1/workflows/{id}/signal-with-start",
+            Endpoint(
+                "signalWithStart", "Sends a signal to a workflow, and first starts the workflow if it is not running.",
+                for: .runWorkflows, [.idempotencyKey], body: .reference("SignalWithStart"), status: .accepted,
+                answer: ["type": "object"]), actions.signalWithStart)
+        routes.get(
+            "/v1/workflows/{id}/queries/{name}",
+            Endpoint(
+                "query", "Returns a value that the workflow has set for queries.", for: .readWorkflows,
+                or: GatewayAPI.readers, answer: [:]), actions.query)
+        routes.get(
+            "/v1/queues",
+            Endpoint(
+                "queues", "Lists the flow control keys with their running and waiting workflows.", for: .readWorkflows,
+                [
+                    .text("workflow", "Filters by workflow name."),
+                    .text("after", "The `next` cursor of the previous page.", pattern: GatewayAPI.cursor),
+                    .number("limit", "The maximum number of keys to return.", in: 1...1_000, default: 50),
+                ], answer: ["type": "object"]), lists.queues)
+        routes.get(
+            "/v1/queues/{workflow}/{key}",
+            Endpoint(
+                "queue", "Returns the running and waiting workflows of one flow control key.", for: .readWorkflows,
+                answer: ["type": "object"]), lists.queue)
         routes.get(
             "/v1/workflow-definitions",
             Endpoint(

@@ -82,7 +82,7 @@ package struct GatewayLimits: Sendable, Hashable {
     package var maximumLargeBodyBytes = 400 << 20
     /// The maximum number of short requests in progress, such as workflow starts, signals, grain calls and lists.
     /// Further requests get 503.
-    package var maximumConcurrentTriggers = 512
+    package var maximumConcurrentTriggers = 4096
     /// The maximum total size of the request bodies that are being read or written to Kafka. Further requests get 503.
     package var maximumBodyBytes = 64 << 20
     /// The timeout for receiving a request body. It restarts while a large body keeps arriving.
@@ -93,7 +93,7 @@ package struct GatewayLimits: Sendable, Hashable {
     ///
     /// One address may use three quarters of them. That share must exceed one tenant's share of polls and streams,
     /// because all callers behind a proxy have the same address.
-    package var maximumConnections = 8192
+    package var maximumConnections = 16_384
     /// The timeout of a query to a workflow's owner.
     package var callTimeout = Duration.seconds(5)
     /// The timeout of the idempotency checks before and after a start event is written.
@@ -101,7 +101,7 @@ package struct GatewayLimits: Sendable, Hashable {
     /// The maximum number of concurrent long polls. Further polls return the current status immediately.
     package var maximumWaits = 4096
     /// The maximum number of concurrent event streams. Further requests get 503.
-    package var maximumStreams = 2048
+    package var maximumStreams = 8192
     /// The maximum number of requests per second from each caller, or `nil` for no limit.
     package var requestsPerSecond: Int?
     /// The maximum value of the `wait` parameter.

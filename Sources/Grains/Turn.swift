@@ -43,6 +43,8 @@ public struct Turn: Sendable {
     public var caller: Caller { identity.visiting(key) }
 
     package var identity = Caller.anonymous
+    /// The priority and the fairness key that the children of a workflow inherit.
+    package var childScheduling: (priority: Int32, fairnessKey: String) = (0, "")
 
     package var environment: TurnEnvironment
     package var calls: TurnCalls?

@@ -21,6 +21,7 @@ public struct Orchestra: Sendable {
     package let workflows: [any Workflow.Type]
     package private(set) var agents: [Agent]
     let model: (any ChatCompletion)?
+    let topics: [TopicRoute]
     /// The application's workflows, excluding the built-in ones.
     package let ownWorkflows: [any Workflow.Type]
 
@@ -32,12 +33,13 @@ public struct Orchestra: Sendable {
     ///     built-in workflows, such as `summarize` and `conversation`, are always included.
     ///   - agents: The application's agents. The built-in `summarizer` is always included.
     ///   - activities: The application's activities.
+    ///   - topics: The external topics that the application consumes or publishes to.
     ///   - model: The default model. By default, the configuration and the environment select it.
     public init(
         grains: [any Grain.Type] = [], workflows: [any Workflow.Type] = [], agents: [Agent] = [],
-        activities: [any AnyActivity] = [], model: (any ChatCompletion)? = nil
+        activities: [any AnyActivity] = [], topics: [TopicRoute] = [], model: (any ChatCompletion)? = nil
     ) {
-        self.model = model
+        (self.model, self.topics) = (model, topics)
         self.grains = ConversationParts.grains + grains
         self.agents = [.summarizer] + agents.flatMap(\.parts) + activities.map(Agent.init)
         self.workflows = WorkflowCatalog.builtIn + ConversationParts.workflows + workflows
@@ -59,6 +61,16 @@ public struct Orchestra: Sendable {
     /// The pools that need workers, starting with the default pool.
     package var pools: [AgentPool] {
         [.default] + Set(agents.map(\.pool)).subtracting([.default]).sorted { $0.name < $1.name }
+    }
+
+    /// Returns whether one of the application's grains consumes a topic.
+    func consumes(_ topic: String) -> Bool {
+        func consumes<G: Grain>(_: G.Type) -> Bool {
+            G.handlers.entries.contains {
+                if case .turn(_, let stream, _, _) = $0.content { stream?.topic == topic } else { false }
+            }
+        }
+        return grains.contains { consumes($0) }
     }
 
     /// Returns the agents that a pool's workers run.

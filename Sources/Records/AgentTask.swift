@@ -27,7 +27,10 @@ public struct AgentTask: AvroRecord {
             {"name": "caller", "type": ["null", "string"], "default": null, "doc": "The identity on whose behalf the task runs, as a JSON object. It is null for an anonymous caller."},
             {"name": "attemptsLeft", "type": "int", "default": 1, "doc": "The number of attempts that the retry policy still allows, including this one."},
             {"name": "countsOutages", "type": "boolean", "default": false, "doc": "Whether an attempt that fails because a dependency is unavailable uses up one of those attempts."},
-            {"name": "nonRetryableErrors", "type": {"type": "array", "items": "string"}, "default": [], "doc": "The error codes after which the task must not be retried."}
+            {"name": "nonRetryableErrors", "type": {"type": "array", "items": "string"}, "default": [], "doc": "The error codes after which the task must not be retried."},
+            {"name": "priority", "type": "int", "default": 0, "doc": "The priority: 1 is high, 0 is normal and -1 is low."},
+            {"name": "fairnessKey", "type": "string", "default": "", "doc": "Tasks with the same tenant and priority take turns by this key."},
+            {"name": "crashes", "type": "int", "default": 0, "doc": "The number of workers that have crashed while they ran this task."}
           ]
         }
         """#
@@ -55,6 +58,12 @@ public struct AgentTask: AvroRecord {
     public var countsOutages: Bool
     /// The error codes after which the task must not be retried.
     public var nonRetryableErrors: [String]
+    /// The priority: 1 is high, 0 is normal and -1 is low.
+    public var priority: Int32
+    /// Tasks with the same tenant and priority take turns by this key.
+    public var fairnessKey: String
+    /// The number of workers that have crashed while they ran this task.
+    public var crashes: Int32
 
     public init(
         taskId: String,
@@ -69,7 +78,10 @@ public struct AgentTask: AvroRecord {
         caller: String? = nil,
         attemptsLeft: Int32 = 1,
         countsOutages: Bool = false,
-        nonRetryableErrors: [String] = []
+        nonRetryableErrors: [String] = [],
+        priority: Int32 = 0,
+        fairnessKey: String = "",
+        crashes: Int32 = 0
     ) {
         self.taskId = taskId
         self.workflowId = workflowId
@@ -84,6 +96,9 @@ public struct AgentTask: AvroRecord {
         self.attemptsLeft = attemptsLeft
         self.countsOutages = countsOutages
         self.nonRetryableErrors = nonRetryableErrors
+        self.priority = priority
+        self.fairnessKey = fairnessKey
+        self.crashes = crashes
     }
 
     public init(from reader: inout AvroReader) throws(AvroError) {
@@ -100,6 +115,9 @@ public struct AgentTask: AvroRecord {
         attemptsLeft = try reader.readInt()
         countsOutages = try reader.readBoolean()
         nonRetryableErrors = try reader.readArray { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
+        priority = try reader.readInt()
+        fairnessKey = try reader.readString()
+        crashes = try reader.readInt()
     }
 
     public func write(to writer: inout AvroWriter) {
@@ -116,6 +134,9 @@ public struct AgentTask: AvroRecord {
         writer.writeInt(attemptsLeft)
         writer.writeBoolean(countsOutages)
         writer.writeArray(nonRetryableErrors) { writer, value in writer.writeString(value) }
+        writer.writeInt(priority)
+        writer.writeString(fairnessKey)
+        writer.writeInt(crashes)
     }
 
     public init(resolving value: AvroValue) throws(AvroError) {
@@ -132,5 +153,8 @@ public struct AgentTask: AvroRecord {
         attemptsLeft = try value.field("attemptsLeft") { value throws(AvroError) in try value.intValue() }
         countsOutages = try value.field("countsOutages") { value throws(AvroError) in try value.booleanValue() }
         nonRetryableErrors = try value.field("nonRetryableErrors") { value throws(AvroError) in try value.arrayValue { value throws(AvroError) in try value.stringValue() } }
+        priority = try value.field("priority") { value throws(AvroError) in try value.intValue() }
+        fairnessKey = try value.field("fairnessKey") { value throws(AvroError) in try value.stringValue() }
+        crashes = try value.field("crashes") { value throws(AvroError) in try value.intValue() }
     }
 }

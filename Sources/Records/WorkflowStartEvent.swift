@@ -25,7 +25,9 @@ public struct WorkflowStartEvent: AvroRecord {
             {"name": "inputIsJSON", "type": "boolean", "default": false, "doc": "Whether the input is JSON rather than plain text."},
             {"name": "parent", "type": ["null", "string"], "default": null, "doc": "The parent workflow's step that waits for the output, as id/number."},
             {"name": "startAt", "type": ["null", {"type": "long", "logicalType": "timestamp-millis"}], "default": null, "doc": "The time at which the workflow starts, or null to start immediately."},
-            {"name": "caller", "type": ["null", "string"], "default": null, "doc": "The identity that started the workflow, as a JSON object. Other producers leave it null, and the workflow runs as the configured service identity."}
+            {"name": "caller", "type": ["null", "string"], "default": null, "doc": "The identity that started the workflow, as a JSON object. Other producers leave it null, and the workflow runs as the configured service identity."},
+            {"name": "priority", "type": "int", "default": 0, "doc": "The priority that the workflow has unless it sets its own: 1 is high, 0 is normal and -1 is low."},
+            {"name": "fairnessKey", "type": "string", "default": "", "doc": "The fairness key that the workflow has unless it sets its own."}
           ]
         }
         """#
@@ -53,6 +55,10 @@ public struct WorkflowStartEvent: AvroRecord {
     /// The identity that started the workflow, as a JSON object. Other producers leave it null, and the workflow runs
     /// as the configured service identity.
     public var caller: String?
+    /// The priority that the workflow has unless it sets its own: 1 is high, 0 is normal and -1 is low.
+    public var priority: Int32
+    /// The fairness key that the workflow has unless it sets its own.
+    public var fairnessKey: String
 
     public init(
         workflowId: String,
@@ -65,7 +71,9 @@ public struct WorkflowStartEvent: AvroRecord {
         inputIsJSON: Bool = false,
         parent: String? = nil,
         startAt: Timestamp? = nil,
-        caller: String? = nil
+        caller: String? = nil,
+        priority: Int32 = 0,
+        fairnessKey: String = ""
     ) {
         self.workflowId = workflowId
         self.workflow = workflow
@@ -78,6 +86,8 @@ public struct WorkflowStartEvent: AvroRecord {
         self.parent = parent
         self.startAt = startAt
         self.caller = caller
+        self.priority = priority
+        self.fairnessKey = fairnessKey
     }
 
     public init(from reader: inout AvroReader) throws(AvroError) {
@@ -92,6 +102,8 @@ public struct WorkflowStartEvent: AvroRecord {
         parent = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
         startAt = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readTimestamp() }
         caller = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
+        priority = try reader.readInt()
+        fairnessKey = try reader.readString()
     }
 
     public func write(to writer: inout AvroWriter) {
@@ -106,6 +118,8 @@ public struct WorkflowStartEvent: AvroRecord {
         writer.writeOptional(parent, nullBranch: 0) { writer, value in writer.writeString(value) }
         writer.writeOptional(startAt, nullBranch: 0) { writer, value in writer.writeTimestamp(value) }
         writer.writeOptional(caller, nullBranch: 0) { writer, value in writer.writeString(value) }
+        writer.writeInt(priority)
+        writer.writeString(fairnessKey)
     }
 
     public init(resolving value: AvroValue) throws(AvroError) {
@@ -120,5 +134,7 @@ public struct WorkflowStartEvent: AvroRecord {
         parent = try value.field("parent") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
         startAt = try value.field("startAt") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.timestampValue() } }
         caller = try value.field("caller") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
+        priority = try value.field("priority") { value throws(AvroError) in try value.intValue() }
+        fairnessKey = try value.field("fairnessKey") { value throws(AvroError) in try value.stringValue() }
     }
 }

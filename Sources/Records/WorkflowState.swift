@@ -35,7 +35,7 @@ package struct WorkflowState: AvroRecord {
                   "type": "record", "name": "PendingStep", "doc": "A step that has no result yet.", "fields": [
                     {"name": "number", "type": "int", "doc": "The step's position, from 0. It is part of the ids of tasks and approval requests."},
                     {"name": "name", "type": "string"},
-                    {"name": "kind", "type": {"type": "enum", "name": "StepKind", "doc": "The operation that a step performs.", "symbols": ["activity", "agent", "command", "message", "query", "event", "entries", "timer", "approval", "signal", "workflow", "start", "pause", "continueAsNew"]}, "doc": "How the step is performed. An agent that runs as a child workflow has the kind workflow."},
+                    {"name": "kind", "type": {"type": "enum", "name": "StepKind", "doc": "The operation that a step performs.", "symbols": ["activity", "agent", "command", "message", "query", "event", "entries", "timer", "approval", "signal", "workflow", "start", "pause", "continueAsNew", "admission", "signalCheck"]}, "doc": "How the step is performed. An agent that runs as a child workflow has the kind workflow."},
                     {"name": "entry", "type": "int", "doc": "The journal index of the step's request."},
                     {"name": "dueAt", "type": {"type": "long", "logicalType": "timestamp-millis"}},
                     {"name": "attempts", "type": "int", "default": 0, "doc": "The number of attempts that workers have reported for the step's task."},
@@ -43,7 +43,11 @@ package struct WorkflowState: AvroRecord {
                     {"name": "retryAt", "type": ["null", {"type": "long", "logicalType": "timestamp-millis"}], "default": null},
                     {"name": "lastFailure", "type": ["null", "string"], "default": null, "doc": "The error of the task's latest attempt."},
                     {"name": "escalations", "type": "int", "default": 0, "doc": "The number of times that an approval request has been escalated."},
-                    {"name": "isExtended", "type": "boolean", "default": false, "doc": "Whether the deadline was extended because it passed during an outage."}
+                    {"name": "isExtended", "type": "boolean", "default": false, "doc": "Whether the deadline was extended because it passed during an outage."},
+                    {"name": "crashes", "type": "int", "default": 0, "doc": "The number of workers that have crashed while they ran the step's task, since its checkpoint last changed."},
+                    {"name": "lease", "type": ["null", "string"], "default": null, "doc": "The lease of the current attempt, if a worker started it from a record that may have been a redelivery."},
+                    {"name": "progress", "type": ["null", "string"], "default": null, "doc": "The latest progress message of the step's activity."},
+                    {"name": "checkpoint", "type": ["null", "string"], "default": null, "doc": "The latest checkpoint of the step's activity, as JSON."}
                   ]}}, "default": []},
                 {"name": "unreadSignals", "type": {"type": "array", "items": {
                   "type": "record", "name": "UnreadSignal", "doc": "A signal that no step has received yet.", "fields": [
@@ -81,7 +85,16 @@ package struct WorkflowState: AvroRecord {
             {"name": "pastDecisions", "type": ["null", "int"], "default": null, "doc": "The journal index of the decisions that were made before a reset or fork."},
             {"name": "carriesApproval", "type": "boolean", "default": false, "doc": "Whether the output may represent an approval that is not tied to a single step. A parent must not reuse such an output."},
             {"name": "earlierApprovals", "type": {"type": "array", "items": "int"}, "default": [], "doc": "Hashes of the names of approval steps that earlier executions requested."},
-            {"name": "approvals", "type": {"type": "array", "items": "int"}, "default": [], "doc": "Hashes of the names of all approval steps that were requested."}
+            {"name": "approvals", "type": {"type": "array", "items": "int"}, "default": [], "doc": "Hashes of the names of all approval steps that were requested."},
+            {"name": "priority", "type": "int", "default": 0, "doc": "The priority of the workflow's tasks: 1 is high, 0 is normal and -1 is low."},
+            {"name": "fairnessKey", "type": "string", "default": "", "doc": "The fairness key of the workflow's tasks."},
+            {"name": "permit", "type": ["null", {
+              "type": "record", "name": "FlowPermit", "doc": "A permit that a workflow holds or waits for.", "fields": [
+                {"name": "queue", "type": "string", "doc": "The key of the grain that grants the permit."},
+                {"name": "ticket", "type": "string", "doc": "The request for the permit, as id/step@run."},
+                {"name": "isGranted", "type": "boolean", "default": false}
+              ]}], "default": null, "doc": "The permit that the workflow must release when it ends."},
+            {"name": "queryValues", "type": {"type": "map", "values": "string"}, "default": {}, "doc": "The JSON values that callers can query, by name."}
           ]
         }
         """#
@@ -120,6 +133,14 @@ package struct WorkflowState: AvroRecord {
     package var earlierApprovals: [Int32]
     /// Hashes of the names of all approval steps that were requested.
     package var approvals: [Int32]
+    /// The priority of the workflow's tasks: 1 is high, 0 is normal and -1 is low.
+    package var priority: Int32
+    /// The fairness key of the workflow's tasks.
+    package var fairnessKey: String
+    /// The permit that the workflow must release when it ends.
+    package var permit: FlowPermit?
+    /// The JSON values that callers can query, by name.
+    package var queryValues: [String: String]
 
     package init(
         workflow: String,
@@ -141,7 +162,11 @@ package struct WorkflowState: AvroRecord {
         pastDecisions: Int32? = nil,
         carriesApproval: Bool = false,
         earlierApprovals: [Int32] = [],
-        approvals: [Int32] = []
+        approvals: [Int32] = [],
+        priority: Int32 = 0,
+        fairnessKey: String = "",
+        permit: FlowPermit? = nil,
+        queryValues: [String: String] = [:]
     ) {
         self.workflow = workflow
         self.inputDigest = inputDigest
@@ -163,6 +188,10 @@ package struct WorkflowState: AvroRecord {
         self.carriesApproval = carriesApproval
         self.earlierApprovals = earlierApprovals
         self.approvals = approvals
+        self.priority = priority
+        self.fairnessKey = fairnessKey
+        self.permit = permit
+        self.queryValues = queryValues
     }
 
     package init(from reader: inout AvroReader) throws(AvroError) {
@@ -186,6 +215,10 @@ package struct WorkflowState: AvroRecord {
         carriesApproval = try reader.readBoolean()
         earlierApprovals = try reader.readArray { (reader: inout AvroReader) throws(AvroError) in try reader.readInt() }
         approvals = try reader.readArray { (reader: inout AvroReader) throws(AvroError) in try reader.readInt() }
+        priority = try reader.readInt()
+        fairnessKey = try reader.readString()
+        permit = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readRecord(FlowPermit.self) }
+        queryValues = try reader.readMap { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
     }
 
     package func write(to writer: inout AvroWriter) {
@@ -209,6 +242,10 @@ package struct WorkflowState: AvroRecord {
         writer.writeBoolean(carriesApproval)
         writer.writeArray(earlierApprovals) { writer, value in writer.writeInt(value) }
         writer.writeArray(approvals) { writer, value in writer.writeInt(value) }
+        writer.writeInt(priority)
+        writer.writeString(fairnessKey)
+        writer.writeOptional(permit, nullBranch: 0) { writer, value in value.write(to: &writer) }
+        writer.writeMap(queryValues) { writer, value in writer.writeString(value) }
     }
 
     package init(resolving value: AvroValue) throws(AvroError) {
@@ -232,6 +269,10 @@ package struct WorkflowState: AvroRecord {
         carriesApproval = try value.field("carriesApproval") { value throws(AvroError) in try value.booleanValue() }
         earlierApprovals = try value.field("earlierApprovals") { value throws(AvroError) in try value.arrayValue { value throws(AvroError) in try value.intValue() } }
         approvals = try value.field("approvals") { value throws(AvroError) in try value.arrayValue { value throws(AvroError) in try value.intValue() } }
+        priority = try value.field("priority") { value throws(AvroError) in try value.intValue() }
+        fairnessKey = try value.field("fairnessKey") { value throws(AvroError) in try value.stringValue() }
+        permit = try value.field("permit") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try FlowPermit(resolving: value) } }
+        queryValues = try value.field("queryValues") { value throws(AvroError) in try value.mapValue { value throws(AvroError) in try value.stringValue() } }
     }
 }
 
@@ -424,6 +465,14 @@ package struct PendingStep: AvroSerializable {
     package var escalations: Int32
     /// Whether the deadline was extended because it passed during an outage.
     package var isExtended: Bool
+    /// The number of workers that have crashed while they ran the step's task, since its checkpoint last changed.
+    package var crashes: Int32
+    /// The lease of the current attempt, if a worker started it from a record that may have been a redelivery.
+    package var lease: String?
+    /// The latest progress message of the step's activity.
+    package var progress: String?
+    /// The latest checkpoint of the step's activity, as JSON.
+    package var checkpoint: String?
 
     package init(
         number: Int32,
@@ -436,7 +485,11 @@ package struct PendingStep: AvroSerializable {
         retryAt: Timestamp? = nil,
         lastFailure: String? = nil,
         escalations: Int32 = 0,
-        isExtended: Bool = false
+        isExtended: Bool = false,
+        crashes: Int32 = 0,
+        lease: String? = nil,
+        progress: String? = nil,
+        checkpoint: String? = nil
     ) {
         self.number = number
         self.name = name
@@ -449,6 +502,10 @@ package struct PendingStep: AvroSerializable {
         self.lastFailure = lastFailure
         self.escalations = escalations
         self.isExtended = isExtended
+        self.crashes = crashes
+        self.lease = lease
+        self.progress = progress
+        self.checkpoint = checkpoint
     }
 
     package init(from reader: inout AvroReader) throws(AvroError) {
@@ -463,6 +520,10 @@ package struct PendingStep: AvroSerializable {
         lastFailure = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
         escalations = try reader.readInt()
         isExtended = try reader.readBoolean()
+        crashes = try reader.readInt()
+        lease = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
+        progress = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
+        checkpoint = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
     }
 
     package func write(to writer: inout AvroWriter) {
@@ -477,6 +538,10 @@ package struct PendingStep: AvroSerializable {
         writer.writeOptional(lastFailure, nullBranch: 0) { writer, value in writer.writeString(value) }
         writer.writeInt(escalations)
         writer.writeBoolean(isExtended)
+        writer.writeInt(crashes)
+        writer.writeOptional(lease, nullBranch: 0) { writer, value in writer.writeString(value) }
+        writer.writeOptional(progress, nullBranch: 0) { writer, value in writer.writeString(value) }
+        writer.writeOptional(checkpoint, nullBranch: 0) { writer, value in writer.writeString(value) }
     }
 
     package init(resolving value: AvroValue) throws(AvroError) {
@@ -491,6 +556,10 @@ package struct PendingStep: AvroSerializable {
         lastFailure = try value.field("lastFailure") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
         escalations = try value.field("escalations") { value throws(AvroError) in try value.intValue() }
         isExtended = try value.field("isExtended") { value throws(AvroError) in try value.booleanValue() }
+        crashes = try value.field("crashes") { value throws(AvroError) in try value.intValue() }
+        lease = try value.field("lease") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
+        progress = try value.field("progress") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
+        checkpoint = try value.field("checkpoint") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
     }
 }
 
@@ -510,9 +579,11 @@ package enum StepKind: String, AvroSerializable, CaseIterable, Codable {
     case start
     case pause
     case continueAsNew
+    case admission
+    case signalCheck
 
     package init(from reader: inout AvroReader) throws(AvroError) {
-        switch try reader.readEnumeration(count: 14) {
+        switch try reader.readEnumeration(count: 16) {
         case 0: self = .activity
         case 1: self = .agent
         case 2: self = .command
@@ -526,7 +597,9 @@ package enum StepKind: String, AvroSerializable, CaseIterable, Codable {
         case 10: self = .workflow
         case 11: self = .start
         case 12: self = .pause
-        default: self = .continueAsNew
+        case 13: self = .continueAsNew
+        case 14: self = .admission
+        default: self = .signalCheck
         }
     }
 
@@ -546,6 +619,8 @@ package enum StepKind: String, AvroSerializable, CaseIterable, Codable {
         case .start: writer.writeEnumeration(11)
         case .pause: writer.writeEnumeration(12)
         case .continueAsNew: writer.writeEnumeration(13)
+        case .admission: writer.writeEnumeration(14)
+        case .signalCheck: writer.writeEnumeration(15)
         }
     }
 
@@ -661,5 +736,42 @@ package struct InheritedResult: AvroSerializable {
         entry = try value.field("entry") { value throws(AvroError) in try value.intValue() }
         request = try value.field("request") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.intValue() } }
         isApproved = try value.field("isApproved") { value throws(AvroError) in try value.booleanValue() }
+    }
+}
+
+/// A permit that a workflow holds or waits for.
+package struct FlowPermit: AvroSerializable {
+    /// The key of the grain that grants the permit.
+    package var queue: String
+    /// The request for the permit, as id/step@run.
+    package var ticket: String
+    package var isGranted: Bool
+
+    package init(
+        queue: String,
+        ticket: String,
+        isGranted: Bool = false
+    ) {
+        self.queue = queue
+        self.ticket = ticket
+        self.isGranted = isGranted
+    }
+
+    package init(from reader: inout AvroReader) throws(AvroError) {
+        queue = try reader.readString()
+        ticket = try reader.readString()
+        isGranted = try reader.readBoolean()
+    }
+
+    package func write(to writer: inout AvroWriter) {
+        writer.writeString(queue)
+        writer.writeString(ticket)
+        writer.writeBoolean(isGranted)
+    }
+
+    package init(resolving value: AvroValue) throws(AvroError) {
+        queue = try value.field("queue") { value throws(AvroError) in try value.stringValue() }
+        ticket = try value.field("ticket") { value throws(AvroError) in try value.stringValue() }
+        isGranted = try value.field("isGranted") { value throws(AvroError) in try value.booleanValue() }
     }
 }

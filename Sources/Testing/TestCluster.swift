@@ -144,6 +144,28 @@ public final class TestCluster: Sendable {
         try world.events(of: stream.topic)
     }
 
+    /// Delivers a record of an external topic through a route, as a worker would.
+    ///
+    /// - Parameters:
+    ///   - value: The record's value as text, such as JSON.
+    ///   - key: The record's key. The default is none.
+    ///   - route: A route that consumes a topic.
+    /// - Throws: The error for which a worker would send the record to the dead letters.
+    public func deliver(_ value: String, key: String? = nil, through route: TopicRoute) async throws {
+        let record = TopicRecord(
+            id: "\(route.topic.prefix(70))-\(UInt64.random(in: 0 ... .max))", keyBytes: key.map { Array($0.utf8) },
+            value: Bytes(value.utf8), timestamp: now)
+        guard let deliver = route.deliver else {
+            throw OrchestraError(.invalidArgument, "The route publishes to \(route.topic) and does not consume it.")
+        }
+        try await deliver(record, client)
+    }
+
+    /// Returns all values that the application has published to an external topic, in order.
+    public func values<Value>(of topic: ExternalTopic<Value>) throws -> [Value] {
+        try world.values(of: topic.name).map(topic.decode)
+    }
+
     /// The number of blobs in the cluster's in-memory blob store.
     public var blobCount: Int { world.blobStore.count }
 

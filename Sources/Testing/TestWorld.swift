@@ -250,6 +250,8 @@ final class TestWorld: GrainCallHandler {
         log.append(ProducerRecord(topic: topic, partition: 0, key: Bytes(key.utf8), value: try codec.encode(event)))
     }
 
+    func values(of topic: String) -> [Bytes] { log.records(topic).compactMap(\.value) }
+
     func events<Event: StreamRecord>(of topic: String) throws -> [Event] {
         try log.records(topic).map { try codec.read(Event.self, $0) }
     }

@@ -26,9 +26,9 @@ package struct TransportLimits: Sendable, Hashable {
     /// The maximum number of open inbound connections. Further connections are rejected.
     package var maximumConnections = 4096
     /// The maximum number of incoming calls in progress per connection. Further calls fail with `overloaded`.
-    package var maximumCallsPerConnection = 8192
+    package var maximumCallsPerConnection = 65_536
     /// The maximum number of incoming calls in progress per server. Further calls fail with `overloaded`.
-    package var maximumCalls = 32_768
+    package var maximumCalls = 131_072
     /// The maximum total payload size of a server's calls in progress, in bytes. Further calls fail with `overloaded`.
     package var maximumCallBytes = 256 << 20
     /// The maximum size of the responses queued for one peer, in bytes. Exceeding it closes the connection.
@@ -36,7 +36,7 @@ package struct TransportLimits: Sendable, Hashable {
     /// Above half of this limit, the node stops reading the peer's requests.
     package var maximumUnsentBytes = 128 << 20
     /// The maximum number of queued and sent calls from a client to one peer. Further calls fail with `overloaded`.
-    package var maximumClientCalls = 16_384
+    package var maximumClientCalls = 65_536
     /// The maximum total payload size of a client's calls to one peer, in bytes. Further calls fail with `overloaded`.
     package var maximumClientCallBytes = 256 << 20
     /// The maximum size of the gossip queued for one connection or dial, in bytes. Excess messages are dropped.

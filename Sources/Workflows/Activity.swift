@@ -29,12 +29,14 @@ public struct Activity<Input: Codable & Sendable, Output: Codable & Sendable>: A
     ///   - name: A stable name of 1 to 100 of the characters `A-Z a-z 0-9 . _ -`. It must differ from the names of all
     ///     other activities and agents.
     ///   - pool: The pool whose workers run the activity. The default is the default pool.
+    ///   - concurrency: The maximum number of attempts that one worker runs at a time. The default is the setting
+    ///     `agent.concurrency`, or else 256.
     ///   - run: Performs one attempt. It must return soon after its Swift task is cancelled.
     public init(
-        _ name: String, pool: AgentPool = .default,
+        _ name: String, pool: AgentPool = .default, concurrency: Int? = nil,
         run: @escaping @Sendable (Input, ActivityContext) async throws -> Output
     ) {
-        definition = ActivityDefinition(name: name, pool: pool) { input, context in
+        definition = ActivityDefinition(name: name, pool: pool, concurrency: concurrency) { input, context in
             try Payload.json(await run(MessageCoding.decode(Input.self, from: Bytes(input.utf8)), context)).text
         }
     }
@@ -44,12 +46,14 @@ public struct Activity<Input: Codable & Sendable, Output: Codable & Sendable>: A
     /// - Parameters:
     ///   - name: A stable name of 1 to 100 of the characters `A-Z a-z 0-9 . _ -`.
     ///   - pool: The pool whose workers run the activity. The default is the default pool.
+    ///   - concurrency: The maximum number of attempts that one worker runs at a time. The default is the setting
+    ///     `agent.concurrency`, or else 256.
     ///   - run: Performs one attempt.
     public init(
-        _ name: String, pool: AgentPool = .default,
+        _ name: String, pool: AgentPool = .default, concurrency: Int? = nil,
         run: @escaping @Sendable (Input, ActivityContext) async throws -> Void
     ) where Output == NoReply {
-        self.init(name, pool: pool) { (input, context) -> NoReply in
+        self.init(name, pool: pool, concurrency: concurrency) { (input, context) -> NoReply in
             try await run(input, context)
             return NoReply()
         }
@@ -66,6 +70,7 @@ public protocol AnyActivity: Sendable {
 public struct ActivityDefinition: Sendable {
     package let name: String
     package let pool: AgentPool
+    package let concurrency: Int?
     /// Runs the activity with JSON input, and returns JSON.
     package let run: @Sendable (String, ActivityContext) async throws -> String
 }

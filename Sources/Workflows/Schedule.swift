@@ -13,11 +13,35 @@ import OrchestraRecords
 /// try await cluster.start(try Schedule("Report", cron: "0 8 * * 1-5", timeZone: "Europe/Berlin"), id: "reports")
 /// ```
 ///
-/// If start times pass while the cluster is down, the schedule starts one workflow to catch up, however many it missed.
+/// ``Overlap`` and ``CatchUp`` decide what happens if a workflow outlasts the interval, or if the cluster was down.
 ///
 /// The workflows run as the caller who created the schedule. If that caller's API key is revoked or expires, the
 /// schedule is suspended instead of starting the next workflow. Resuming it makes it run as the caller who resumes it.
-public struct Schedule: Workflow {
+public struct Schedule: Workflow, InternalProperties {
+    /// What a schedule does at a start time if its previous workflow is still running.
+    public enum Overlap: String, Codable, Sendable, Hashable, CaseIterable {
+        /// The new workflow starts, and both run at the same time.
+        case allow
+        /// No workflow starts for this time.
+        case skip
+        /// The new workflow starts when the previous one has ended. The workflows are children of the schedule, so
+        /// cancelling the schedule also cancels the running workflow.
+        case queue
+    }
+
+    /// What a schedule does about start times that it has missed by more than a minute, because the cluster was down.
+    public enum CatchUp: String, Codable, Sendable, Hashable, CaseIterable {
+        /// One workflow starts for all missed times together.
+        case once
+        /// One workflow starts for each missed time, subject to the overlap policy.
+        case all
+        /// No workflow starts for the missed times.
+        case skip
+    }
+
+    package static let internalProperties: Set<String> = ["lastTime", "lastWorkflow"]
+    /// The delay after which a start time counts as missed.
+    private static let tolerance = Duration.seconds(60)
     /// The workflow's name, `schedule`.
     public static let name = "schedule"
     /// The number of start times after which the schedule continues as new, to bound its journal.
@@ -31,6 +55,14 @@ public struct Schedule: Workflow {
     public var cron: String
     /// A time zone identifier, such as `Europe/Berlin`, or `nil` for UTC.
     public var timeZone: String?
+    /// The overlap policy, or `nil` for ``Overlap/allow``.
+    public var overlap: Overlap?
+    /// The catch-up policy, or `nil` for ``CatchUp/once``.
+    public var catchUp: CatchUp?
+    /// The time up to which earlier executions have handled the start times.
+    private var lastTime: Timestamp?
+    /// The id of the last workflow that the schedule has started.
+    private var lastWorkflow: String?
 
     /// Creates a schedule that starts a workflow by name.
     ///
@@ -39,12 +71,15 @@ public struct Schedule: Workflow {
     ///   - input: The workflow's input. The default is an empty object.
     ///   - cron: The start times as a `crontab` expression, such as `0 8 * * 1-5`.
     ///   - timeZone: A time zone identifier, such as `Europe/Berlin`. The default is UTC.
+    ///   - overlap: The overlap policy. The default is ``Overlap/allow``.
+    ///   - catchUp: The catch-up policy. The default is ``CatchUp/once``.
     /// - Throws: ``OrchestraError`` with `invalidArgument` for an invalid expression or time zone, or if the workflow
     ///   is itself a schedule.
     public init(
-        _ workflow: String, input: JSONValue? = nil, cron: String, timeZone: String? = nil
+        _ workflow: String, input: JSONValue? = nil, cron: String, timeZone: String? = nil, overlap: Overlap? = nil, catchUp: CatchUp? = nil
     ) throws(OrchestraError) {
         (self.workflow, self.input, self.cron, self.timeZone) = (workflow, input, cron, timeZone)
+        (self.overlap, self.catchUp) = (overlap, catchUp)
         _ = try CronTimes(cron, timeZone: timeZone)
         guard workflow != Schedule.name else {
             throw OrchestraError(
@@ -59,11 +94,13 @@ public struct Schedule: Workflow {
     ///   - workflow: The workflow to start.
     ///   - cron: The start times as a `crontab` expression, such as `0 8 * * 1-5`.
     ///   - timeZone: A time zone identifier, such as `Europe/Berlin`. The default is UTC.
+    ///   - overlap: The overlap policy. The default is ``Overlap/allow``.
+    ///   - catchUp: The catch-up policy. The default is ``CatchUp/once``.
     /// - Throws: `OrchestraError` with `invalidArgument` for an invalid expression or time zone, or if the workflow
     ///   cannot be encoded as JSON or is itself a schedule.
-    public init<W: Workflow>(_ workflow: W, cron: String, timeZone: String? = nil) throws(OrchestraError) {
+    public init<W: Workflow>(_ workflow: W, cron: String, timeZone: String? = nil, overlap: Overlap? = nil, catchUp: CatchUp? = nil) throws(OrchestraError) {
         let input = try MessageCoding.decode(JSONValue.self, from: try CanonicalJSON.encode(workflow))
-        try self.init(W.name, input: input, cron: cron, timeZone: timeZone)
+        try self.init(W.name, input: input, cron: cron, timeZone: timeZone, overlap: overlap, catchUp: catchUp)
     }
 
     public init(from decoder: any Decoder) throws {
@@ -72,7 +109,11 @@ public struct Schedule: Workflow {
             values.decode(String.self, forKey: .workflow),
             input: values.decodeIfPresent(JSONValue.self, forKey: .input),
             cron: values.decode(String.self, forKey: .cron),
-            timeZone: values.decodeIfPresent(String.self, forKey: .timeZone))
+            timeZone: values.decodeIfPresent(String.self, forKey: .timeZone),
+            overlap: values.decodeIfPresent(Overlap.self, forKey: .overlap),
+            catchUp: values.decodeIfPresent(CatchUp.self, forKey: .catchUp))
+        lastTime = try values.decodeIfPresent(Timestamp.self, forKey: .lastTime)
+        lastWorkflow = try values.decodeIfPresent(String.self, forKey: .lastWorkflow)
     }
 
     /// Starts the workflow at each scheduled time. It returns only if the expression has no future time.
@@ -84,25 +125,69 @@ public struct Schedule: Workflow {
                 step: "register",
                 timeout: .days(365))
         }
-        var lastFailure = ""
+        var (schedule, lastFailure) = (self, "")
+        var handled = lastTime ?? context.now
         for round in 1...Schedule.rounds {
-            guard let next = times.next(after: context.now) else { return "The schedule has no future start time." }
+            guard let next = times.next(after: handled) else { return "The schedule has no future start time." }
             context.setCustomStatus("starts \(workflow) at \(next.rfc3339)\(lastFailure)")
+            // A time that passed while the previous workflow ran is queued, not missed.
+            let expected = overlap == .queue ? max(next, context.now) : next
             try await context.sleep(until: next, step: "time \(round)")
+            let isMissed = context.now > expected.advanced(by: Schedule.tolerance)
+            handled = next
+            if isMissed, catchUp == .skip {
+                handled = max(next, context.now.advanced(by: .zero - Schedule.tolerance))
+                continue
+            }
+            if isMissed, catchUp != .all { handled = context.now }
             guard try await isKeyActive(context, step: "key \(round)") else {
                 try await pause(context, step: "pause \(round)")
+                handled = context.now
                 continue
             }
             do {
-                _ = try await context.text(
-                    context.startCommand(workflow, context.offload(Payload(input ?? [:])), step: "start \(round)"))
+                try await schedule.startWorkflow(context, round: round)
                 lastFailure = ""
             } catch let error as OrchestraError {
                 context.logger.warning("A schedule could not start its workflow.", metadata: ["error": "\(error)"])
                 lastFailure = "; the previous start failed: \(error.message)"
             }
         }
-        try await context.continueAsNew(with: self)
+        schedule.lastTime = handled
+        try await context.continueAsNew(with: schedule)
+    }
+
+    /// Starts the workflow for one start time, as the overlap policy allows.
+    private mutating func startWorkflow(_ context: WorkflowContext, round: Int) async throws {
+        let (name, input, step) = (workflow, try context.offload(Payload(input ?? [:])), "start \(round)")
+        if overlap == .skip, try await isLastWorkflowRunning(context, step: "overlap \(round)") { return }
+        guard overlap == .queue else {
+            lastWorkflow = try await context.value(context.startCommand(name, input, step: step))
+            return
+        }
+        context.setCustomStatus("waits for \(name) to end")
+        let request = StepRequest(step, .workflow, name, input: input.text, timeout: .days(3_650))
+        do {
+            _ = try await context.run.step(
+                StepCommand(
+                    request,
+                    act: { turn, number in
+                        try turn.startChild(name, input, step: number)
+                        return nil
+                    }))
+        } catch let error as OrchestraError where error.code == .childWorkflowFailed {
+            // The workflow reports its own failure, as it does under the other policies.
+        }
+    }
+
+    private func isLastWorkflowRunning(_ context: WorkflowContext, step: String) async throws -> Bool {
+        guard let lastWorkflow else { return false }
+        do {
+            return try await !context.query(WorkflowGrain.self, key: lastWorkflow, GetSummary(), step: step).isFinished
+        } catch let error as OrchestraError where error.code == .notFound {
+            // The workflow has ended, and its retention period has passed.
+            return false
+        }
     }
 
     /// Returns whether the key under which the schedule runs is still valid. Other identities cannot be revoked.

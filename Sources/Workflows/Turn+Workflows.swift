@@ -39,7 +39,7 @@ extension Turn {
         let event = WorkflowStartEvent(
             workflowId: id, workflow: workflow, input: input.text, acceptedAt: now, gateway: "",
             traceParent: traceParent(ofStep: parent), inputIsJSON: input.isJSON, parent: parent,
-            caller: identity.recorded)
+            caller: identity.recorded, priority: childScheduling.priority, fairnessKey: childScheduling.fairnessKey)
         try append(
             OutgoingRecord(
                 topic: Topics.workflowStartEvents, key: resolve(id, acrossTenants: true),

@@ -42,6 +42,11 @@ public protocol Workflow: Codable, Sendable {
     /// Set it to `false` for a workflow that only other workflows may start, such as one that runs after an approval.
     static var isPublic: Bool { get }
 
+    /// The priority, fairness key and flow control of this run. The default inherits the first two and has no limits.
+    ///
+    /// Compute the value only from the workflow's properties. Changing it needs no new ``version``.
+    var scheduling: Scheduling { get }
+
     /// Runs the workflow's logic.
     ///
     /// - Parameter context: The context through which the function performs steps.
@@ -57,6 +62,8 @@ extension Workflow {
     public static var version: Int { 1 }
     /// By default, callers can start a workflow through a gateway.
     public static var isPublic: Bool { true }
+    /// By default, a workflow inherits its priority and fairness key, and has no flow control.
+    public var scheduling: Scheduling { Scheduling() }
 }
 
 /// A ``Workflow`` with its Swift type erased.
@@ -90,7 +97,8 @@ package struct WorkflowFunction: Sendable {
     /// - Throws: The errors of ``decode``.
     func begin(_ input: Payload) throws(OrchestraError) -> Body {
         @Sendable func output(of workflow: some Workflow, _ context: WorkflowContext) async throws -> Payload {
-            try context.offload(Payload(await workflow.run(context)))
+            try await context.apply(workflow.scheduling)
+            return try context.offload(Payload(await workflow.run(context)))
         }
         guard BlobReference(input.text) != nil else {
             let workflow = try decode(input)

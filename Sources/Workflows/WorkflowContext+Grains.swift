@@ -85,6 +85,27 @@ extension WorkflowContext {
                 }))
     }
 
+    /// Publishes a value to an external topic, in the transaction that journals the step.
+    ///
+    /// - Parameters:
+    ///   - value: The record's value.
+    ///   - topic: The topic. The application must list `.publish(to:)` for it in its `topics`.
+    ///   - key: The record's key, which selects the partition. It does not get the tenant's prefix.
+    ///   - step: The step's name.
+    /// - Throws: `OrchestraError` with `badConfiguration` if the application does not list the topic, or with `tooLarge`
+    ///   if the record exceeds 900 KiB.
+    public func publish<Value>(_ value: Value, to topic: ExternalTopic<Value>, key: String, step: String) async throws {
+        let (name, bytes) = (topic.name, try topic.encode(value))
+        let request = StepRequest(step, .event, "\(name)/\(key)", input: StepRequest.digest(of: bytes))
+        _ = try await run.step(
+            StepCommand(
+                request, isSame: { _ in true },
+                act: { turn, _ in
+                    try turn.publish(bytes, toExternalTopic: name, key: key)
+                    return ""
+                }))
+    }
+
     private func tell(
         _ message: some Codable & Sendable, _ name: String, _ type: GrainType, _ key: String, _ acrossTenants: Bool,
         _ request: StepRequest,

@@ -51,7 +51,20 @@ public struct WorkflowContext: Sendable {
     /// Sets a progress message for people who watch the workflow. It replaces the previous message.
     ///
     /// - Parameter text: The message. It is truncated to 1,000 bytes.
-    public func setCustomStatus(_ text: String) { run.setCustomStatus(text) }
+    public func setCustomStatus(_ text: String) { run.updateMetadata { $0.customStatus = text } }
+
+    /// Sets a value that callers can read with ``WorkflowHandle/query(_:as:)``, also after the workflow has ended.
+    ///
+    /// This method is not a step, so you can add calls to it without a new version. Callers see the value when the
+    /// function next waits.
+    ///
+    /// - Parameters:
+    ///   - value: The value. It replaces the previous value with the same name.
+    ///   - name: The name by which callers query the value.
+    /// - Throws: `OrchestraError` with `tooLarge` if all values together would exceed 64 KiB of JSON.
+    public func setQueryValue(_ value: some Codable & Sendable, for name: String) throws(OrchestraError) {
+        try run.setQueryValue(Payload.json(value).text, for: name)
+    }
 
     /// Appends entries to the grain's `written` list, where other readers see them immediately.
     ///
@@ -143,6 +156,30 @@ public struct WorkflowContext: Sendable {
         try await value(StepCommand(StepRequest(step ?? name, .signal, name, timeout: time)))
     }
 
+    /// Returns the value of a signal that has already arrived, without waiting for one.
+    ///
+    /// ```swift
+    /// if try await context.pollSignal("stop", step: "stop \(round)") != nil { return draft }
+    /// ```
+    ///
+    /// - Parameters:
+    ///   - name: The signal's name.
+    ///   - type: The type of the value. The default, `String`, accepts any value.
+    ///   - step: The step's name.
+    /// - Returns: The value of the oldest unread signal with this name, or `nil` if there is none.
+    /// - Throws: `OrchestraError` with `invalidArgument` if the value has another type.
+    public func pollSignal<Value: Codable & Sendable>(
+        _ name: String, as type: Value.Type = String.self, step: String
+    ) async throws -> Value? {
+        guard try await value(StepCommand(StepRequest(step, .signalCheck, name))) else { return nil }
+        do {
+            return try await waitForSignal(name, as: type, timeout: .zero, step: "\(step) (received)")
+        } catch let error as OrchestraError where error.code == .stepTimedOut {
+            // A concurrent step has received the signal.
+            return nil
+        }
+    }
+
     /// Waits for a signal, and runs all later steps under the identity of its sender.
     package func message<Value: Codable & Sendable>(_ name: String, as _: Value.Type) async throws -> Value {
         var request = StepRequest(name, .signal, name, timeout: .days(365))
@@ -204,9 +241,10 @@ public struct WorkflowContext: Sendable {
                 let key = try id.map { try turn.resolve($0, acrossTenants: acrossTenants) }
                 let child = try GrainID(
                     type: WorkflowGrain.type, key: key ?? WorkflowGrain.child(of: turn.key, step: number))
+                var start = StartWorkflow(workflow: workflow, input: input, isChecked: true)
+                (start.priority, start.fairnessKey) = (turn.childScheduling.priority, turn.childScheduling.fairnessKey)
                 try turn.tell(
-                    StartWorkflow.name,
-                    MessageCoding.encode(StartWorkflow(workflow: workflow, input: input, isChecked: true)), to: child,
+                    StartWorkflow.name, MessageCoding.encode(start), to: child,
                     requestID: "\(turn.grain)#\(number)", replyTo: WorkflowGrain.stepReply)
                 return nil
             })

@@ -81,6 +81,7 @@ struct WorkflowDocument {
                     : ("outputBytes", .integer(value.text.utf8.count)))
         }
         if let error = end?.failure?.message ?? waiting?.lastFailure { members.append(("error", .string(error))) }
+        if let progress = waiting?.progress { members.append(("progress", .string(progress))) }
         if let waiting, waiting.kind == .workflow {
             let child = WorkflowGrain.child(of: snapshot.workflowID, step: Int(waiting.number))
             members.append(("workflowId", .string(child)))

@@ -99,6 +99,7 @@ struct WorkflowEvents {
         switch entry {
         case .stepRequested(let step): ("step", data(of: step))
         case .event(.completion(let completion)): ("step", data(of: completion))
+        case .event(.interruption(let at)): ("interrupted", ["at": .time(Timestamp(millisecondsSinceEpoch: at))])
         case .event(.cancellation(let at)): ("cancelling", ["at": .time(Timestamp(millisecondsSinceEpoch: at))])
         case .signalReceived(let signal): ("signal", ["name": .string(signal.signal)])
         case .started, .resultInherited, .decisionsInherited: nil

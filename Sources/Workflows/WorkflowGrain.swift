@@ -14,8 +14,9 @@ public struct WorkflowGrain: Grain {
     /// The grain type, `workflow`.
     public static let type: GrainType = "workflow"
 
-    /// The persistent state. A workflow that has not been started has an empty name.
-    package internal(set) var state: WorkflowState
+    /// The persistent state, except for the pending steps. A workflow that has not been started has an empty name.
+    var state: WorkflowState
+    var pendingSteps = PendingSteps()
     /// The running function, if it is cached in memory.
     var live: CachedRun?
     /// The journal entries that have been read for a replay. Reading a long journal takes several turns.
@@ -30,11 +31,19 @@ public struct WorkflowGrain: Grain {
 
     init(state: WorkflowState) {
         self.state = state
+        pendingSteps = PendingSteps(exchange(&self.state.execution.pendingSteps, with: []))
+    }
+
+    /// The persistent state, including the pending steps.
+    package var storedState: WorkflowState {
+        var stored = state
+        stored.execution.pendingSteps = pendingSteps.all
+        return stored
     }
 
     /// The Avro format in which the state is stored.
     public static var stateFormat: StateFormat<WorkflowGrain> {
-        .avro(WorkflowState.self, load: { WorkflowGrain(state: $0) }, save: { $0.state }, listing: { $0.listing })
+        .avro(WorkflowState.self, load: { WorkflowGrain(state: $0) }, save: { $0.storedState }, listing: { $0.listing })
     }
 
     /// The events, commands, queries and reminders that the grain handles.
@@ -65,12 +74,12 @@ public struct WorkflowGrain: Grain {
         Command(Resume.self) { grain, _, turn in
             try grain.authorize(turn.identity, to: .change, turn.key)
             try await grain.resume(&turn)
-            return WorkflowSnapshot(workflowID: turn.key, state: grain.state).withoutOutput
+            return WorkflowSnapshot(workflowID: turn.key, state: grain.storedState).withoutOutput
         }
         Command(Reset.self) { grain, reset, turn in
             try grain.authorize(turn.identity, to: .manage, turn.key)
             try await grain.reset(to: reset.step, &turn)
-            return WorkflowSnapshot(workflowID: turn.key, state: grain.state).withoutOutput
+            return WorkflowSnapshot(workflowID: turn.key, state: grain.storedState).withoutOutput
         }
         Query(GetStatus.self) { grain, query, context in
             if query.isForChange == true { try grain.authorize(context.caller, to: .change, context.grain.key) }
@@ -80,18 +89,38 @@ public struct WorkflowGrain: Grain {
             try grain.authorize(context.caller, to: .read, context.grain.key)
             return GetReplayOrigin.Reply(grain.state)
         }
-        Query(AwaitsTask.self) { grain, query, context in grain.awaits(query, context.grain.key) }
+        Query(GetQueryValue.self) { grain, query, context in
+            try grain.authorize(context.caller, to: .read, context.grain.key)
+            return grain.state.queryValues[query.name]
+        }
+        Query(AwaitsTask.self) { grain, query, context in
+            let isAwaited = grain.awaits(query, context.grain.key)
+            if isAwaited, query.waits == true { throw QueryNotReady() }
+            return isAwaited
+        }
+        Query(GetCheckpoint.self) { grain, query, context in
+            grain.step(ofTask: query.task, context.grain.key).flatMap(grain.pendingStep)?.checkpoint
+        }
+        Command(ClaimTask.self) { grain, claim, turn in try grain.grant(claim, turn) }
+        Command(ReportProgress.self) { grain, report, turn in
+            try grain.store(report, turn.key)
+            return NoReply()
+        }
+        Command(PermitDecision.self) { grain, decision, turn in
+            try await grain.receive(decision, &turn)
+            return NoReply()
+        }
         QueryHandler(FindApproval.self, reading: .journal) { grain, find, context in
             try grain.authorize(context.caller, to: .read, context.grain.key)
             return try grain.number(of: find, context.elements, context.grain.key)
         }
         QueryHandler(GetDocument.self, reading: .journal) { grain, query, context in
             let snapshot = try grain.snapshot(context, untilFinished: query.untilFinished)
-            return JSONDocument(WorkflowDocument(snapshot, grain.state, context.elements).json)
+            return JSONDocument(WorkflowDocument(snapshot, grain.storedState, context.elements).json)
         }
         QueryHandler(GetEvents.self, reading: .journal) { grain, query, context in
             let snapshot = try grain.snapshot(context, untilFinished: false)
-            return try WorkflowEvents(snapshot, grain.state).since(query.after, context.elements)
+            return try WorkflowEvents(snapshot, grain.storedState).since(query.after, context.elements)
         }
         Query(GetSummary.self) { grain, _, context in
             try grain.snapshot(context, untilFinished: false).withoutOutput
@@ -120,7 +149,7 @@ public struct WorkflowGrain: Grain {
 
     private func snapshot(_ context: QueryContext, untilFinished: Bool) throws -> WorkflowSnapshot {
         try authorize(context.caller, to: .read, context.grain.key)
-        let snapshot = WorkflowSnapshot(workflowID: context.grain.key, state: state)
+        let snapshot = WorkflowSnapshot(workflowID: context.grain.key, state: storedState)
         // A caller who waits for a suspended workflow must learn that it is suspended.
         if untilFinished, !snapshot.isFinished, snapshot.status != .suspended { throw QueryNotReady() }
         return snapshot
@@ -132,11 +161,8 @@ public struct WorkflowGrain: Grain {
             nextStep: "Choose another id.")
     }
 
-    /// Creates the workflow and starts its function. For a fork, `fork` carries the results and decisions of the
-    /// original.
-    mutating func start(
-        _ event: WorkflowStartEvent, fork: StartWorkflow? = nil, _ turn: inout Turn
-    ) async throws {
+    /// Creates the workflow and starts its function, unless the event is a duplicate.
+    mutating func start(_ event: WorkflowStartEvent, _ turn: inout Turn) async throws {
         let input = Payload(text: event.input, isJSON: event.inputIsJSON)
         var event = event
         // Other workflows and other Kafka producers send no digest.
@@ -153,6 +179,13 @@ public struct WorkflowGrain: Grain {
             let error = StoredError(OrchestraError(.conflict, "The id \"\(turn.key)\" belongs to another workflow."))
             return try report(.failure(error), to: parent, &turn)
         }
+        try await create(event, command: nil, &turn)
+    }
+
+    /// Starts a run. The grain must not have a workflow.
+    ///
+    /// - Parameter command: The command that starts the run, which can carry a signal or the results of a fork.
+    private mutating func create(_ event: WorkflowStartEvent, command: StartWorkflow?, _ turn: inout Turn) async throws {
         guard event.workflowId == turn.key, !event.workflow.isEmpty else {
             throw OrchestraError(
                 .invalidArgument,
@@ -168,17 +201,20 @@ public struct WorkflowGrain: Grain {
         // A partition's time never goes back, and an id is free again only after its retention time.
         state.runId = String(turn.now.millisecondsSinceEpoch, radix: 36)
         let owner = try event.caller.map { try Caller(encoded: $0) } ?? turn.identity
-        state.owner = owner.inherited.addingRequesters(fork?.requesters ?? []).encoded
+        state.owner = owner.inherited.addingRequesters(command?.requesters ?? []).encoded
         state.ownerId = owner.ownerID
-        state.execution = ExecutionState(parent: event.parent)
+        state.execution.parent = event.parent
+        (state.priority, state.fairnessKey) = (event.priority, event.fairnessKey.truncated(toBytes: 200))
+        let input = Payload(text: event.input, isJSON: event.inputIsJSON)
         try turn.record(.started(input: input))
         // Cache the entry, so that the first run need not read it from the journal.
         if state.startedAt <= turn.now { history = [.started(input: input)] }
-        try inherit(fork?.decisions ?? [], &turn)
-        for completion in fork?.known ?? [] {
+        try inherit(command?.decisions ?? [], &turn)
+        for completion in command?.known ?? [] {
             let entry = try turn.record(.resultInherited(completion))
             state.execution.inheritedResults.append(InheritedResult(step: completion.step, entry: Int32(entry)))
         }
+        if let signal = command?.signal { try storeUnread(prepared(signal, turn), &turn) }
         try await begin(&turn)
     }
 
@@ -199,7 +235,7 @@ public struct WorkflowGrain: Grain {
             }
             try await cancelFunction(reason, &turn)
         }
-        return WorkflowSnapshot(workflowID: turn.key, state: state).withoutOutput
+        return WorkflowSnapshot(workflowID: turn.key, state: storedState).withoutOutput
     }
 
     /// The way in which a workflow ends.
@@ -238,6 +274,7 @@ public struct WorkflowGrain: Grain {
         turn.cancelReminder(WorkflowGrain.stepReminder)
         try turn.schedule(WorkflowGrain.retentionReminder, at: turn.now.advanced(by: turn.workflows.retention))
         try releaseScheduleQuota(&turn)
+        try releasePermit(&turn)
         if let parent = state.execution.parent { try report(outcome, to: parent, &turn) }
     }
 
@@ -260,7 +297,8 @@ public struct WorkflowGrain: Grain {
     /// Returns the maximum size of an output that fits into the state, in bytes.
     func outputLimit(_ turn: Turn) -> Int {
         let identities = (state.owner?.utf8.count ?? 0) + (state.caller?.utf8.count ?? 0)
-        return turn.environment.limits.maximumStateSize - WorkflowGrain.reservedSize - identities
+        let values = QueryValues.size(of: state.queryValues)
+        return turn.environment.limits.maximumStateSize - WorkflowGrain.reservedSize - identities - values
     }
 
     // MARK: Messages
@@ -273,8 +311,19 @@ public struct WorkflowGrain: Grain {
         let event = WorkflowStartEvent(
             workflowId: turn.key, workflow: start.workflow, input: start.input.text, inputDigest: start.digest,
             acceptedAt: turn.now, gateway: "", traceParent: turn.traceParent, inputIsJSON: start.input.isJSON,
-            startAt: start.startAt)
-        guard turn.isNew else {
+            startAt: start.startAt, priority: start.priority ?? 0, fairnessKey: start.fairnessKey ?? "")
+        if !turn.isNew, let signal = start.signal {
+            try authorize(caller, to: .change, turn.key)
+            let existing = WorkflowSnapshot(workflowID: turn.key, state: state)
+            guard state.workflow == start.workflow, existing.acceptsRepeatedStart(from: caller) else {
+                throw WorkflowGrain.idInUse(turn.key)
+            }
+            if state.status == .running {
+                try await receive(signal, &turn)
+                return turn.key
+            }
+            try discardFinishedRun(&turn)
+        } else if !turn.isNew {
             let known = WorkflowSnapshot(workflowID: turn.key, state: state)
             guard known.isRepeated(by: event), known.acceptsRepeatedStart(from: caller) else {
                 throw WorkflowGrain.idInUse(turn.key)
@@ -296,9 +345,24 @@ public struct WorkflowGrain: Grain {
                 }
             }
         }
-        try await self.start(event, fork: start, &turn)
+        try await create(event, command: start, &turn)
         if let origin = start.origin { audit("fork", by: caller, ["original": origin], turn) }
         return turn.key
+    }
+
+    /// Deletes a finished run, so that a new run can have its id.
+    private mutating func discardFinishedRun(_ turn: inout Turn) throws {
+        // Readers and workers cache the written entries of an id, so they must never be replaced.
+        guard turn.count(of: DurableList<JSONDocument>.written) == 0 else { throw WorkflowGrain.idInUse(turn.key) }
+        turn.removeAll(from: .journal)
+        turn.cancelReminder(WorkflowGrain.retentionReminder)
+        try turn.releaseBlobs()
+        let earlier = state
+        self = WorkflowGrain()
+        // Step numbers continue, because they are part of the ids of child workflows and approval requests.
+        state.execution.stepCount = earlier.execution.stepCount
+        state.execution.continuations = earlier.execution.continuations + 1
+        (state.approvals, state.earlierApprovals) = (earlier.approvals, earlier.approvals)
     }
 
     private var listing: GrainListing? {
@@ -306,7 +370,7 @@ public struct WorkflowGrain: Grain {
         return GrainListing(
             name: state.workflow, status: WorkflowSnapshot.Status(state).rawValue,
             at: state.acceptedAt,
-            awaitsApproval: state.execution.pendingSteps.contains { $0.kind == .approval },
+            awaitsApproval: pendingSteps.contains { $0.kind == .approval },
             owner: state.ownerId)
     }
 

@@ -32,6 +32,32 @@ extension OrchestraClient {
         return reference
     }
 
+    /// Sends a signal to a workflow, and first starts the workflow if it is not running.
+    ///
+    /// Both happen in one transaction, so concurrent callers start one workflow, and it receives all their signals. If
+    /// the workflow with this id has ended, a new run replaces it and its result.
+    ///
+    /// - Parameters:
+    ///   - workflow: The workflow to start. Its input is ignored if the workflow is already running.
+    ///   - id: The workflow's id, 1 to 512 bytes.
+    ///   - name: The signal's name.
+    ///   - value: The signal's value.
+    ///   - requestID: An idempotency key of 1 to 128 bytes. For 24 hours, a call with the same key has no further
+    ///     effect. By default, only the retries within this call are deduplicated.
+    /// - Returns: A handle to the workflow.
+    /// - Throws: `OrchestraError` with `notFound` if the cluster does not have the workflow, or with `conflict` if the
+    ///   id belongs to another type of workflow or another user.
+    @discardableResult
+    public func signalWithStart<W: Workflow>(
+        _ workflow: W, id: String, signal name: String, _ value: some Codable & Sendable, requestID: String? = nil
+    ) async throws(OrchestraError) -> WorkflowHandle<W> {
+        let handle = try self.workflow(W.self, id: id)
+        var start = StartWorkflow(W.name, try await handle.blobs.offload(Payload(workflow)))
+        start.signal = DeliverSignal(name, text: try await handle.blobs.offload(Payload(value)))
+        _ = try await handle.grain.send(start, requestID: requestID)
+        return handle
+    }
+
     /// Returns a handle to an existing workflow. It does not check that the workflow exists.
     ///
     /// - Throws: `OrchestraError` with `invalidArgument` for an invalid id.
@@ -102,6 +128,21 @@ public struct WorkflowHandle<W: Workflow>: Sendable {
     /// - Throws: `OrchestraError` with `notFound` if the workflow does not exist or was deleted after its retention
     ///   period.
     public func status() async throws(OrchestraError) -> WorkflowSnapshot { try await grain.query(GetStatus()).value }
+
+    /// Returns the latest value that the function has set with ``WorkflowContext/setQueryValue(_:for:)``.
+    ///
+    /// - Parameters:
+    ///   - name: The value's name.
+    ///   - type: The value's type.
+    /// - Returns: The value, or `nil` if the function has not set it.
+    /// - Throws: `OrchestraError` with `notFound` if the workflow does not exist, or with `invalidArgument` if the value
+    ///   has another type.
+    public func query<Value: Codable & Sendable>(
+        _ name: String, as type: Value.Type
+    ) async throws(OrchestraError) -> Value? {
+        guard let json = try await grain.query(GetQueryValue(name: name)).value else { return nil }
+        return try MessageCoding.decode(Value.self, from: Bytes(json.utf8))
+    }
 
     /// A sequence that yields the workflow's status after each change, until the workflow ends.
     ///

@@ -176,7 +176,7 @@ extension OrchestraClient {
         return found
     }
 
-    private func search<Element: Decodable>(
+    func search<Element: Decodable>(
         _ wanted: GrainSearch, _: Element.Type, _ after: String?, _ timeout: Duration
     ) async throws(OrchestraError) -> (elements: [Element], next: String?, isIncomplete: Bool) {
         var wanted = wanted

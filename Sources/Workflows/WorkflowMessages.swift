@@ -13,6 +13,8 @@ public struct DeliverSignal: GrainCommand {
     package var text: Payload
     /// The encoded identity of the sender. The workflow sets it when the signal arrives.
     var caller: String?
+    /// For a message to a conversation, what happens if it is still answering an earlier message.
+    package var ifBusy: BusyPolicy?
 
     /// Creates the command.
     ///
@@ -34,6 +36,16 @@ public struct DeliverSignal: GrainCommand {
 
     /// Returns whether a text is a valid name for a signal from an external caller: 1 to 200 bytes.
     package static func isName(_ text: String) -> Bool { (1...200).contains(text.utf8.count) }
+}
+
+/// What a conversation does with a message that arrives while it is answering an earlier message.
+public enum BusyPolicy: String, Codable, Sendable, Hashable, CaseIterable {
+    /// The message waits until the earlier messages have been answered.
+    case queue
+    /// The current answer is abandoned, and the conversation continues with the next waiting message.
+    case interrupt
+    /// The message is rejected with `conflict`.
+    case reject
 }
 
 /// The command that decides an approval request. Only the first decision counts.
@@ -109,6 +121,11 @@ public struct StartWorkflow: GrainCommand {
     var decisions: [PastDecision]?
     /// For a fork, the users who requested the original. They cannot approve the fork's requests either.
     var requesters: Set<String>?
+    /// The signal that the workflow receives, whether it is running already or starts now.
+    package var signal: DeliverSignal?
+    /// The scheduling values that the workflow inherits from the workflow that starts it.
+    var priority: Int32?
+    var fairnessKey: String?
 
     var digest: String { input.digest(of: workflow, at: startAt, origin: origin) }
 }

@@ -176,22 +176,6 @@ package struct GetDocument: GrainQuery {
     }
 }
 
-/// The query with which a worker checks whether a workflow still needs a task that may have been delivered before.
-package struct AwaitsTask: GrainQuery {
-    package typealias Reply = Bool
-    package static let name = "AwaitsTask"
-
-    /// The task's id.
-    package var task: String
-    /// The number of attempts that had been made when the task was scheduled. It distinguishes the retries of one task.
-    package var attempts: Int32
-
-    package init(task: String, attempts: Int32) {
-        self.task = task
-        self.attempts = attempts
-    }
-}
-
 /// The command that cancels a running workflow. Results that arrive later are dropped, and a finished workflow is left
 /// unchanged.
 public struct Cancel: GrainCommand {

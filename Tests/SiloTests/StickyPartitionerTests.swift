@@ -8,13 +8,38 @@ import Testing
 @testable import OrchestraWorkflows
 
 @Suite struct StickyPartitionerTests {
-    @Test func poolTopicsArePartitionedToo() {
-        var spread = StickyPartitioner(topic: "tasks", partitionCount: 8)
-        let half = StickyPartitioner.runLength / 2
-        var batch = records(half) + records(half, topic: "tasks.gpu") + records(1, topic: "tasks-log") + records(1)
-        spread.place(&batch)
-        #expect(batch.dropLast().map(\.partition) == Array(repeating: 0, count: StickyPartitioner.runLength) + [99])
-        #expect(![0, 99].contains(batch[batch.count - 1].partition))
+    private func partitioner(_ count: Int32, singlesPerSecond: Int = 0) -> StickyPartitioner {
+        StickyPartitioner(
+            taskTopics: ["tasks", "tasks.gpu"], partitionCount: count, externalTopics: ["orders": 3],
+            singlesPerSecond: singlesPerSecond)
+    }
+
+    @Test func alternatingPoolsEachUseAllTheirPartitions() {
+        var spread = partitioner(8)
+        spread.setPartitionCount(12, of: "tasks.gpu")
+        var used: [String: Set<Int32>] = [:]
+        for topic in (0..<24).map({ $0.isMultiple(of: 2) ? "tasks" : "tasks.gpu" }) {
+            var batch = records(1, topic: topic)
+            spread.place(&batch, at: .now)
+            used[topic, default: []].insert(batch[0].partition)
+        }
+        #expect(used == ["tasks": Set(0..<8), "tasks.gpu": Set(0..<12)])
+    }
+
+    @Test func tasksAreDistributedSinglyAtALowRate() {
+        var (spread, batch) = (partitioner(16, singlesPerSecond: 8), records(16))
+        let start = ContinuousClock.now
+        spread.place(&batch, at: start)
+        #expect(Set(batch.prefix(8).map(\.partition)).count == 8)
+        #expect(Set(batch.suffix(8).map(\.partition)).count == 1)
+        spread.place(&batch, at: start + .seconds(1))
+        #expect(Set(batch.prefix(8).map(\.partition)).count == 8)
+    }
+
+    @Test func externalTopicsArePartitionedByKey() {
+        var (spread, batch) = (partitioner(16), records(20, topic: "orders"))
+        spread.place(&batch, at: .now)
+        #expect(batch.map(\.partition) == batch.map { partition(forKey: $0.key ?? [], count: 3) })
     }
 
     private func records(_ count: Int, topic: String = "tasks") -> [ProducerRecord] {
@@ -23,10 +48,10 @@ import Testing
 
     /// Returns the partitions assigned to the tasks of consecutive transactions with the given sizes.
     private func partitions(_ sizes: [Int], of count: Int32) -> [[Int32]] {
-        var spread = StickyPartitioner(topic: "tasks", partitionCount: count)
+        var spread = partitioner(count)
         return sizes.map { size in
             var batch = records(size)
-            spread.place(&batch)
+            spread.place(&batch, at: .now)
             return batch.map(\.partition)
         }
     }
@@ -43,9 +68,9 @@ import Testing
     }
 
     @Test func otherTopicsKeepTheirPartitions() {
-        var spread = StickyPartitioner(topic: "tasks", partitionCount: 16)
+        var spread = partitioner(16)
         var batch = records(3, topic: "state") + records(9) + records(2, topic: "task")
-        spread.place(&batch)
+        spread.place(&batch, at: .now)
         #expect(batch.map(\.key) == (records(3) + records(9) + records(2)).map(\.key))
         #expect(batch.filter { $0.topic != "tasks" }.allSatisfy { $0.partition == 99 })
         #expect(batch.filter { $0.topic == "tasks" }.allSatisfy { (0..<16).contains($0.partition) })

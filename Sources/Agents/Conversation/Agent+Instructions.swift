@@ -18,6 +18,8 @@ extension Agent {
     ///   - name: The agent's name, with 1 to 100 characters from `A-Z a-z 0-9 . _ -`.
     ///   - description: A description for people and models. The default is empty.
     ///   - pool: The pool whose workers send the model requests and run the tools. The default is `.default`.
+    ///   - concurrency: The maximum number of model requests and tool calls that one worker runs at a time. The default
+    ///     is the setting `agent.concurrency`, or else 4,096.
     ///   - instructions: The system prompt.
     ///   - model: A model's name from the configuration (`model.NAME.*`), or `PROVIDER:MODEL` such as `ollama:qwen3`.
     ///     By default, the agent uses the model in `settings`, or else the worker's default model.
@@ -32,13 +34,13 @@ extension Agent {
     ///   - limits: The limits for answering one message. The default is 10 responses with tool calls, and 50 calls.
     ///   - budget: A spending limit that the agent can share with other agents. The default is none.
     public init(
-        _ name: String, description: String = "", pool: AgentPool = .default, instructions: String,
+        _ name: String, description: String = "", pool: AgentPool = .default, concurrency: Int? = nil, instructions: String,
         model: String? = nil, fallbacks: [String] = [], tools: [AgentTool] = [], toolPool: AgentPool? = nil,
         settings: ExecutionSettings = ExecutionSettings(), output: OutputSchema? = nil, middleware: [Middleware] = [],
         limits: AgentLimits = AgentLimits(), budget: Budget? = nil
     ) {
         self.init(
-            name, description: description, pool: pool, instructions: { _ in instructions }, model: model,
+            name, description: description, pool: pool, concurrency: concurrency, instructions: { _ in instructions }, model: model,
             fallbacks: fallbacks, tools: tools, toolPool: toolPool, settings: settings, output: output,
             middleware: middleware, limits: limits, budget: budget)
     }
@@ -53,7 +55,7 @@ extension Agent {
     /// request is retried. Its text is not journaled. A provider can reuse its prompt cache only while the text stays
     /// the same. The other parameters are the same as for an agent with fixed instructions.
     public init(
-        _ name: String, description: String = "", pool: AgentPool = .default,
+        _ name: String, description: String = "", pool: AgentPool = .default, concurrency: Int? = nil,
         instructions: @escaping @Sendable (AgentContext) async throws -> String, model: String? = nil,
         fallbacks: [String] = [], tools: [AgentTool] = [], toolPool: AgentPool? = nil,
         settings: ExecutionSettings = ExecutionSettings(), output: OutputSchema? = nil, middleware: [Middleware] = [],
@@ -69,10 +71,10 @@ extension Agent {
             instructions: instructions, tools: tools, settings: settings, fallbacks: fallbacks, outputSchema: output,
             middleware: middleware, limits: limits, budget: budget,
             executor: toolPool == nil || toolPool == pool ? nil : "\(name).tools")
-        self.init(name, description: description, pool: pool) { try await runner.work($0) }
+        self.init(name, description: description, pool: pool, concurrency: concurrency) { try await runner.work($0) }
         self.runner = runner
         guard let toolPool, let name = runner.executor else { return }
-        var executor = Agent(name, description: "Runs the tools of \(self.name).", pool: toolPool) {
+        var executor = Agent(name, description: "Runs the tools of \(self.name).", pool: toolPool, concurrency: concurrency) {
             try await runner.work($0)
         }
         executor.isExecutor = true

@@ -66,6 +66,8 @@ extension AgentRunner {
             guard let effect = call.effect ?? id.map({ Effect.once(task.name, $0) }) else {
                 return .text(try await call.run(toolContext(nil)))
             }
+            // A side effect must record its outcome, even if the conversation is cancelled.
+            try context.cancellation.close()
             let key = effect.key(in: Tenant(owning: context.workflowID))
             let run = EffectRun(
                 call: call, effect: effect,

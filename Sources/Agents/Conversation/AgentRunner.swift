@@ -21,6 +21,8 @@ struct AgentRunner: Sendable {
     /// Whether an answer can take several steps, so that it needs a conversation.
     var needsConversation: Bool { !tools.isEmpty || outputSchema != nil || !middleware.isEmpty }
 
+    private var reviewsInput: Bool { stages(among: [.input]) != nil }
+
     func work(_ context: AgentContext) async throws -> String {
         guard let task = ConversationTask(context) else { return try await answer(context) }
         do {
@@ -29,7 +31,7 @@ struct AgentRunner: Sendable {
             case .review(let task): return try MessageCoding.text(await review(task, context))
             case .tool(let task): return try MessageCoding.text(await call(task, context))
             case .summary(let count, let point, let share, _):
-                let conversation = try await context.modelContext(count)
+                let conversation = try await context.modelContext(count, reviewsInput: reviewsInput)
                 let requester = ModelRequester(self, limits.within(share), context)
                 return try MessageCoding.text(await requester.summarize(conversation, before: point))
             case .plan(let name, let arguments):
@@ -92,10 +94,10 @@ struct AgentRunner: Sendable {
     }
 
     private func requestModel(_ task: ModelTask, _ context: AgentContext) async throws -> ModelResult {
-        guard task.isInputReviewed == true || stages(among: [.input]) == nil else {
+        guard task.isInputReviewed == true || !reviewsInput else {
             return ModelResult(outcome: .needsInputReview)
         }
-        let conversation = try await context.modelContext(task.count, task.entries)
+        let conversation = try await context.modelContext(task.count, task.entries, reviewsInput: reviewsInput)
         let requester = ModelRequester(self, limits.within(task.limits), context)
         let (tools, messages) = (try await allTools(context), conversation.messages)
         var request = ChatRequest(

@@ -100,7 +100,7 @@ public struct Conversation: Workflow, InternalProperties {
             var turn = ConversationTurn(self, incoming, context)
             _ = try await turn.answer()
             next.successor = turn.conversation.activeAgent == agent ? nil : turn.conversation.activeAgent
-        } catch is OrchestraError {
+        } catch  where error is OrchestraError || error is StepInterrupted {
             next.successor = successor
         }
         try await context.continueAsNew(with: next)

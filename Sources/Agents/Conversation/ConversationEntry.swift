@@ -22,6 +22,8 @@ struct ConversationEntry: Codable, Sendable {
     var failureCause: String?
     /// For a failure, whether the messages that led to it must not be sent to a model again.
     var omitsTurn: Bool?
+    /// For an interruption, whether the agent's input middleware may not have seen the caller's messages.
+    var isUnreviewed: Bool?
     /// Whether only the model sees the entry, such as an invalid response and the request to correct it.
     var isModelOnly: Bool?
     /// Whether callers must not see the message's reasoning, because the output middleware has not checked it.
@@ -42,6 +44,9 @@ struct ConversationEntry: Codable, Sendable {
 
     /// Whether the entry is a real user message, rather than a summary or a correction request.
     var isUserMessage: Bool { message.role == .user && summarizedCount == nil && isModelOnly == nil }
+
+    /// Whether the entry is a failure other than an interruption.
+    var isFault: Bool { failure != nil && failureCause != OrchestraError.Code.interrupted.rawValue }
 
     /// Whether callers see the entry as a message.
     var isVisible: Bool { failure == nil && summarizedCount == nil && isModelOnly == nil }
@@ -69,16 +74,22 @@ extension OrchestraClient {
     /// A task can reach a worker before the silo learns that the task and the last entry have committed. In that case,
     /// this method waits for the missing entries.
     ///
-    /// - Parameter count: The number of entries to return.
-    func conversationEntries(_ count: Int, in id: String) async throws(OrchestraError) -> [ConversationEntry] {
+    /// - Parameters:
+    ///   - count: The number of entries to return.
+    ///   - cache: The worker's cache, and a key that identifies this run of the workflow.
+    func conversationEntries(
+        _ count: Int, in id: String, cache: (transcripts: TranscriptCache, run: String)? = nil
+    ) async throws(OrchestraError) -> [ConversationEntry] {
         let workflow = try grain(WorkflowGrain.self, key: id)
-        var (found, version): ([ConversationEntry], UInt64?) = ([], nil)
+        var found = cache.map { Array($0.transcripts.entries(of: $0.run).prefix(count)) } ?? []
+        var version: UInt64?
         while found.count < count {
             let (page, present) = try await workflow.elements(
                 of: ConversationEntry.list, from: found.count, limit: count - found.count, newerThan: version)
             found += page.elements
             version = page.elements.isEmpty ? present : nil
         }
+        if let cache { cache.transcripts.store(found, of: cache.run) }
         for discardedRange in found.compactMap(\.discardedRange) {
             for index in discardedRange.clamped(to: found.indices) {
                 (found[index].replyTo, found[index].failure) = (nil, "Discarded by a reset.")

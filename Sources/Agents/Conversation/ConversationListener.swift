@@ -3,7 +3,7 @@ import OrchestraGrains
 import OrchestraModels
 import OrchestraWorkflows
 
-/// Follows a conversation until one message is answered. It reads the transcript and, if there is an event handler, the
+/// Follows a conversation until one message is answered. It reads the transcript and, if it reports live events, the
 /// token stream.
 struct ConversationListener: Sendable {
     typealias EventHandler = @Sendable (ConversationEvent) async throws -> Void
@@ -18,25 +18,30 @@ struct ConversationListener: Sendable {
     private let stream: GrainReference<TokenStream>
     private let end: ContinuousClock.Instant
     private let onEvent: EventHandler?
+    /// Whether events are reported as they happen. Otherwise, they are derived from the transcript alone.
+    private let isLive: Bool
     private let includesReasoning: Bool
     private let blobs: TenantBlobs
 
     init(
         _ cluster: OrchestraClient, _ id: String, until end: ContinuousClock.Instant, includesReasoning: Bool,
-        onEvent: EventHandler?
+        isLive: Bool, onEvent: EventHandler?
     ) throws(OrchestraError) {
         stream = try cluster.grain(TokenStream.self, key: id)
         workflow = try cluster.grain(WorkflowGrain.self, key: id)
         blobs = cluster.blobs(of: workflow.id.key)
+        self.isLive = isLive
         (self.end, self.includesReasoning, self.onEvent) = (end, includesReasoning, onEvent)
     }
 
-    /// Subscribes to the token stream if there is an event handler. Call this method before sending the message.
-    ///
-    /// - Returns: The current number of transcript entries.
-    func begin() async throws(OrchestraError) -> Int {
-        if onEvent != nil { _ = try await stream.send(TokenStream.Subscribe()) }
-        return try await workflow.elements(of: ConversationEntry.list, limit: 1).page.count
+    /// Subscribes to the token stream if the listener is live. Call this method before sending the message.
+    func subscribe() async throws(OrchestraError) {
+        if isLive { _ = try await stream.send(TokenStream.Subscribe()) }
+    }
+
+    /// Returns the current number of transcript entries.
+    func entryCount() async throws(OrchestraError) -> Int {
+        try await workflow.elements(of: ConversationEntry.list, limit: 1).page.count
     }
 
     /// Waits for the answer to a message, and reports events until it arrives.
@@ -58,7 +63,7 @@ struct ConversationListener: Sendable {
                     continuation.finish(throwing: error)
                 }
             }
-            if onEvent != nil {
+            if isLive {
                 group.addTask { await self.readTokenStream { continuation.yield(.chunk($0)) } }
                 group.addTask { await self.renewSubscription() }
                 group.addTask {

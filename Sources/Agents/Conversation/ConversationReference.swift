@@ -63,37 +63,40 @@ public struct ConversationReference: Sendable {
     ///   - attachments: The images and files that accompany the text, up to 100 MiB each. The default is none.
     ///   - messageID: An id that makes the call idempotent. If you send the same id again, for example after a timeout
     ///     or from another process, the call waits for the same answer and adds no message. The default is a new id.
+    ///   - ifBusy: What happens if the agent is still answering an earlier message. By default, this message waits.
     ///   - timeout: The maximum time to wait. The agent continues to work after a timeout. The default is 5 minutes.
     ///   - includesReasoning: Whether events include the model's reasoning. The default is `false`.
     ///   - onEvent: A closure that receives events in order until the answer is complete. If it throws an error, the
     ///     call stops waiting. The default is none.
     /// - Returns: The agent's answer.
     /// - Throws: `OrchestraError` with `agentFailed` if the agent cannot answer, `deadlineExceeded` after the timeout,
-    ///   or `conflict` if the id was used for another message. Storing an attachment can fail with `tooLarge`,
+    ///   or `conflict` if the id was used for another message or `ifBusy` rejects the message. If a later message interrupts
+    ///   the answer, the code is `agentFailed` and the cause is `interrupted`. Storing an attachment can fail with `tooLarge`,
     ///   `quotaExceeded`, `notFound` or `unavailable`. Errors from `onEvent` are rethrown.
     public func send(
-        _ text: String, attachments: [Attachment] = [], messageID: String? = nil, timeout: Duration = .seconds(300),
+        _ text: String, attachments: [Attachment] = [], messageID: String? = nil, ifBusy: BusyPolicy = .queue, timeout: Duration = .seconds(300),
         includesReasoning: Bool = false,
         onEvent: (@Sendable (ConversationEvent) async throws -> Void)? = nil
     ) async throws -> String {
         var stored: [Attachment] = []
         for attachment in attachments { stored.append(try await cluster.blobs(of: id).store(attachment)) }
         return try await answer(
-            to: text, stored, as: messageID, timeout: timeout, includesReasoning: includesReasoning, onEvent: onEvent
+            to: text, stored, as: messageID, ifBusy: ifBusy, timeout: timeout, includesReasoning: includesReasoning, onEvent: onEvent
         ).text
     }
 
     /// Sends a message whose attachments are already stored, and returns the answer and the token usage.
     package func answer(
-        to text: String, _ attachments: [Attachment], as message: String?, timeout time: Duration,
+        to text: String, _ attachments: [Attachment], as message: String?, ifBusy: BusyPolicy, timeout time: Duration,
         includesReasoning: Bool,
         onEvent: (@Sendable (ConversationEvent) async throws -> Void)?
     ) async throws -> (text: String, usage: TokenUsage) {
         let end = ContinuousClock.now + time
         let name = message ?? UUID().uuidString.lowercased()
         let listener = try ConversationListener(
-            cluster, id, until: end, includesReasoning: includesReasoning, onEvent: onEvent)
-        let count = try await listener.begin()
+            cluster, id, until: end, includesReasoning: includesReasoning, isLive: onEvent != nil, onEvent: onEvent)
+        try await listener.subscribe()
+        let count = try await listener.entryCount()
         let entries = message == nil ? [] : try await cluster.conversationEntries(count, in: id)
         if let entryIndex = entries.firstIndex(where: { $0.replyTo == name }) {
             let pair = [entries[..<entryIndex].last(where: \.isUserMessage), entries[entryIndex]].compactMap(\.self)
@@ -111,9 +114,9 @@ public struct ConversationReference: Sendable {
         // The request id alone cannot detect a duplicate, because it expires after a day. The check above does.
         let incoming = Conversation.IncomingMessage(
             id: name, text: text, attachments: attachments.isEmpty ? nil : attachments)
-        _ = try await listener.workflow.send(
-            DeliverSignal("message", text: cluster.blobs(of: id).offload(Payload(incoming))),
-            requestID: "message-\(name)")
+        var signal = DeliverSignal("message", text: try await cluster.blobs(of: id).offload(Payload(incoming)))
+        signal.ifBusy = ifBusy == .queue ? nil : ifBusy
+        _ = try await listener.workflow.send(signal, requestID: "message-\(name)")
         let (entry, usage) = try await cluster.whileRunning(id) {
             try await listener.answer(to: name, from: count)
         }
@@ -155,16 +158,17 @@ extension OrchestraClient {
     ///   - id: The workflow's id. A second call with the same id and input receives the same answer.
     ///   - time: The maximum time to wait.
     ///   - includesReasoning: Whether events include the model's reasoning.
+    ///   - isLive: Whether text is streamed as the model writes it. Otherwise only whole messages are reported.
     ///   - onEvent: A closure that receives the events in order.
     /// - Returns: The token usage of the answer.
     /// - Throws: ``OrchestraError``, or any error from `onEvent`.
     package func answer(
-        _ conversation: Conversation, id: String, timeout time: Duration, includesReasoning: Bool = false,
+        _ conversation: Conversation, id: String, timeout time: Duration, includesReasoning: Bool = false, isLive: Bool = true,
         onEvent: @escaping @Sendable (ConversationEvent) async throws -> Void
     ) async throws -> TokenUsage {
         let listener = try ConversationListener(
-            self, id, until: .now + time, includesReasoning: includesReasoning, onEvent: onEvent)
-        _ = try await listener.begin()
+            self, id, until: .now + time, includesReasoning: includesReasoning, isLive: isLive, onEvent: onEvent)
+        try await listener.subscribe()
         try await start(conversation, id: id)
         return try await whileRunning(id) {
             // Skip the history and the input, because the caller already has them.

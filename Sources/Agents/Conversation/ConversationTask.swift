@@ -193,10 +193,17 @@ extension AgentContext {
     /// - Parameters:
     ///   - count: The number of entries to read.
     ///   - known: The entries, if the task carries them inline.
-    func modelContext(_ count: Int, _ known: [ConversationEntry]? = nil) async throws(OrchestraError) -> ModelContext {
+    ///   - reviewsInput: Whether the agent has input middleware.
+    func modelContext(_ count: Int, _ known: [ConversationEntry]? = nil, reviewsInput: Bool = false) async throws(OrchestraError) -> ModelContext {
         if let known { return ModelContext(known) }
         do throws(OrchestraError) {
-            let entries = try await cluster.acrossTenants.conversationEntries(count, in: workflowID)
+            // A task id ends with the id of the run, which differs if a workflow id is reused.
+            let run = workflowID + taskID.dropFirst(workflowID.count).drop { $0 != "@" }
+            var entries = try await cluster.acrossTenants.conversationEntries(
+                count, in: workflowID, cache: transcripts.map { ($0, run) })
+            for index in entries.indices where reviewsInput && entries[index].isUnreviewed == true {
+                entries[index].omitsTurn = true
+            }
             let context = ModelContext(entries)
             guard entries.contains(where: { $0.storedMessage != nil }) else { return context }
             return ModelContext(try await cluster.blobs.loadingMessages(of: entries, at: context.usedIndices))
@@ -206,10 +213,3 @@ extension AgentContext {
     }
 }
 
-extension OrchestraError {
-    /// The error with a timeout converted to `unavailable`, so that the task is retried. A silo that did not respond
-    /// has probably crashed, and another silo will take over.
-    var retryableIfTimedOut: OrchestraError {
-        code == .deadlineExceeded ? OrchestraError(.unavailable, message, cause: self) : self
-    }
-}

@@ -18,6 +18,8 @@ struct ConversationTurn {
 
     /// The text that a model receives in place of input that it must not see.
     private static let omittedMessage = "(Message omitted.)"
+    /// The result of a tool call that a later message has interrupted.
+    private static let interruptedCall = "Error: The user interrupted this call. It may or may not have taken effect."
 
     /// Whether the active agent's input middleware has seen the caller's messages.
     private enum InputReview {
@@ -48,10 +50,17 @@ struct ConversationTurn {
     /// Returns the answer, or records the failure in the transcript and throws it.
     mutating func answer() async throws -> String {
         do {
-            return try await converse()
+            do {
+                return try await converse()
+            } catch is StepInterrupted {
+                throw OrchestraError(
+                    .agentFailed, "A later message interrupted the answer.",
+                    causeCode: OrchestraError.Code.interrupted.rawValue)
+            }
         } catch let error as OrchestraError {
             var failure = ConversationEntry(message: .assistant(""), replyTo: messageID, failure: error.message)
             failure.omitsTurn = mustOmitTurn(after: error) ? true : nil
+            failure.isUnreviewed = error.causeCode == .interrupted && inputReview == .unknown ? true : nil
             failure.decisions = transcript.decisions.isEmpty ? nil : transcript.decisions
             failure.failureCause = error.causeCode?.rawValue
             // After a handoff, the input of an omitted turn would otherwise remain next to the note about its tool
@@ -70,7 +79,8 @@ struct ConversationTurn {
         let cause = ModelError.Code(rawValue: error.causeCode?.rawValue ?? "")
         if error.causeCode == .rejected || ConversationTurn.contentFailures.contains(cause) { return true }
         switch inputReview {
-        case .unknown: return !ConversationTurn.modelFailures.contains(cause)
+        // After an interruption, the next worker decides, because it knows whether the agent has such middleware.
+        case .unknown: return !ConversationTurn.modelFailures.contains(cause) && error.causeCode != .interrupted
         case .pending: return true
         case .done: return false
         }
@@ -148,7 +158,17 @@ struct ConversationTurn {
             entry.message.content = try await review(task, "output \(round)").subject.content.text
         }
         guard case .run(let actions) = directive else { return try await finish(entry) }
-        let runs = try await runToolCalls(actions, reply.plans, round)
+        let runs: [ToolOutcome]
+        do {
+            runs = try await runToolCalls(actions, reply.plans, round)
+        } catch let interruption as StepInterrupted {
+            // The model must know about these calls, because they may have had effects.
+            let results = entry.message.toolCalls.map {
+                ConversationEntry(message: ChatMessage(.tool, ConversationTurn.interruptedCall, toolCallID: $0.id))
+            }
+            try await transcript.append([entry] + results, step: "round \(round)", context)
+            throw interruption
+        }
         usage = runs.reduce(usage) { $0 + $1.entry.usage }
         transcript.decisions += runs.flatMap(\.decisions)
         try await transcript.append([entry] + runs.map(\.entry), step: "round \(round)", context)

@@ -83,14 +83,7 @@ package actor MCPServer {
     /// - Throws: ``ToolError`` if the server reports that the call failed, or ``OrchestraError`` with `outcomeUnknown`
     ///   if the call may have started but has no known result.
     func call(_ tool: String, _ arguments: JSONValue, timeout time: Duration) async throws -> MessageContent {
-        let result: JSONValue
-        do throws(OrchestraError) {
-            result = try await request(
-                "tools/call", [("name", .string(tool)), ("arguments", arguments)], name: tool, timeout: time)
-        } catch {
-            guard [.invalidArgument, .badConfiguration].contains(error.code) else { throw error }
-            throw ToolError(error.message)
-        }
+        let result = try await result(of: tool, arguments, timeout: time)
         var (parts, attachments): ([String], [Attachment]) = ([], [])
         for part in result["content"]?.arrayValue ?? [] {
             let content = part["resource"] ?? part
@@ -115,6 +108,23 @@ package actor MCPServer {
         return MessageContent(MessageContent(text).parts + attachments.map(ContentPart.init))
     }
 
+    /// Calls a tool and returns the server's whole result.
+    ///
+    /// - Parameter metadata: Additional members of the request's `_meta` object.
+    /// - Throws: ``ToolError`` if the server rejects the call, or ``OrchestraError`` if it cannot be reached.
+    func result(
+        of tool: String, _ arguments: JSONValue, metadata: [JSONValue.Member] = [], timeout time: Duration
+    ) async throws -> JSONValue {
+        do throws(OrchestraError) {
+            return try await MCPServer.request(
+                "tools/call", [("name", .string(tool)), ("arguments", arguments)], name: tool, metadata: metadata,
+                timeout: time, session())
+        } catch {
+            guard [.invalidArgument, .badConfiguration].contains(error.code) else { throw error }
+            throw ToolError(error.message)
+        }
+    }
+
     package func close() async {
         guard let session = try? await opening?.value else { return }
         await session.connection.close()
@@ -130,20 +140,17 @@ package actor MCPServer {
     }
 
     private static func request(
-        _ method: String, _ parameters: [JSONValue.Member], name: String? = nil, timeout time: Duration,
+        _ method: String, _ parameters: [JSONValue.Member], name: String? = nil, metadata: [JSONValue.Member] = [], timeout time: Duration,
         _ session: Session
     ) async throws(OrchestraError) -> JSONValue {
-        var parameters = parameters
+        var (parameters, metadata) = (parameters, metadata)
         if session.isModern {
-            parameters.append(
-                (
-                    "_meta",
-                    [
-                        "io.modelcontextprotocol/protocolVersion": .string(revision),
-                        "io.modelcontextprotocol/clientCapabilities": [:], "io.modelcontextprotocol/clientInfo": client,
-                    ]
-                ))
+            metadata += [
+                ("io.modelcontextprotocol/protocolVersion", .string(revision)),
+                ("io.modelcontextprotocol/clientCapabilities", [:]), ("io.modelcontextprotocol/clientInfo", client),
+            ]
         }
+        if !metadata.isEmpty { parameters.append(("_meta", .object(metadata))) }
         let message = MCPMessage(method: method, parameters: .object(parameters), name: name)
         let answer = try await session.connection.exchange(
             message, revision: session.isModern ? revision : earlierRevision, timeout: time)

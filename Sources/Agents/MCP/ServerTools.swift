@@ -21,11 +21,7 @@ extension AgentTool.ServerTools {
     ///   with `unavailable` if it cannot be reached.
     func tools(_ servers: [String: MCPServer]?) async throws(OrchestraError) -> [AgentTool] {
         guard let servers else { return [] }
-        guard let server = servers[name] else {
-            throw OrchestraError(
-                .badConfiguration, "The MCP server \"\(name)\" is not configured on this worker.",
-                nextStep: "Set agent.mcp.\(name) to the server's URL or to the command that runs it.")
-        }
+        let server = try servers.named(name)
         let found = try await server.tools().filter { only?.contains($0.definition.name) ?? true }
         if let missing = only?.first(where: { name in !found.contains { $0.definition.name == name } }) {
             throw OrchestraError(.badConfiguration, "The MCP server \"\(name)\" has no tool \"\(missing)\".")
@@ -86,5 +82,19 @@ extension JSONValue {
         case .object(let members): .object(members.map { ($0.name, $0.value.sortingMembers) }.sorted { $0.0 < $1.0 })
         default: self
         }
+    }
+}
+
+extension [String: MCPServer] {
+    /// Returns the server with a name.
+    ///
+    /// - Throws: ``OrchestraError`` with `badConfiguration` if the server is not configured.
+    func named(_ name: String) throws(OrchestraError) -> MCPServer {
+        guard let server = self[name] else {
+            throw OrchestraError(
+                .badConfiguration, "The MCP server \"\(name)\" is not configured on this worker.",
+                nextStep: "Set agent.mcp.\(name) to the server's URL or to the command that runs it.")
+        }
+        return server
     }
 }

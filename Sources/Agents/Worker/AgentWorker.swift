@@ -4,13 +4,14 @@ package import OrchestraAvroRegistry
 package import OrchestraCore
 import OrchestraEventLog
 import OrchestraRecords
+import OrchestraWorkflows
 import ServiceLifecycle
 import Synchronization
 
 /// A service that runs the agents and activities of one pool.
 ///
 /// All workers of a pool form one consumer group on the pool's topic. Each agent runs up to `concurrency` tasks
-/// concurrently, in any order. The worker publishes an `AgentResult` for each task, and commits an offset only after
+/// concurrently, in the order of its ``FairQueue``. The worker publishes an `AgentResult` for each task, and commits an offset only after
 /// the broker has acknowledged all earlier results. A task therefore runs at least once, and its workflow accepts only
 /// one result. Invalid records become dead letters. If the broker or the schema registry is unavailable, the worker
 /// waits.
@@ -22,6 +23,7 @@ import Synchronization
 ///
 /// After a crash or a rebalance, completed tasks that follow an unfinished task are delivered again. Before the worker
 /// runs a task that may be a redelivery, it asks the workflow whether it still needs the result.
+/// ``TaskLeases`` keep it from repeating a task that another worker is still running.
 package final class AgentWorker: Service {
     private let configuration: AgentWorkerConfiguration
     private let agents: [Agent]
@@ -75,14 +77,21 @@ package final class AgentWorker: Service {
         let execution = TaskExecution(
             agents, worker: configuration.nodeID, pool: configuration.pool, kernel: configuration.kernel,
             servers: configuration.servers,
-            cluster: configuration.cluster, logger: logger)
+            cluster: configuration.cluster, blocking: BlockingMonitor(agents: agents.map(\.name), logger: logger), logger: logger)
         let runner = TaskRunner(
-            configuration: configuration, execution: execution, codec: codec, writer: writer, logger: logger)
+            configuration: configuration, execution: execution, codec: codec, writer: writer, metrics: WorkerMetrics(pool: configuration.pool, agents: agents.map(\.name)), logger: logger)
         let member = PoolMember(runner, configuration: configuration, logger: logger) { [self] membership in
             self.membership.withLock { $0 = membership }
         }
         do {
-            try await member.run()
+            try await withThrowingDiscardingTaskGroup { group in
+                for topic in Set(configuration.routes.filter { $0.deliver != nil }.map(\.topic)) {
+                    let relay = TopicRelay(topic: topic, configuration: configuration, writer: writer, logger: logger)
+                    group.addTask { await cancelWhenGracefulShutdown { await relay.run() } }
+                }
+                defer { group.cancelAll() }
+                try await member.run()
+            }
         } catch {
             await writer.close()
             throw error

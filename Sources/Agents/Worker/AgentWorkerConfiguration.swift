@@ -4,12 +4,15 @@ package import OrchestraGrains
 package import OrchestraKernel
 import OrchestraModels
 package import OrchestraRecords
+package import OrchestraWorkflows
 
 /// The settings of an ``AgentWorker``.
 package struct AgentWorkerConfiguration: Sendable {
     /// The default number of concurrent tasks per agent. It is high because tasks spend most of their time waiting for
     /// a model.
-    package static let defaultConcurrency = 256
+    package static let defaultConcurrency = 4_096
+    /// The default number of concurrent tasks per activity. It is lower because activities often use a database.
+    package static let defaultActivityConcurrency = 256
 
     /// The name of this worker in results and dead letters.
     package var nodeID: String
@@ -18,7 +21,7 @@ package struct AgentWorkerConfiguration: Sendable {
     package var pool = AgentPool.default
     /// Returns whether a task's workflow still needs the result, or `nil` if the workflow cannot be reached.
     ///
-    /// The worker calls this closure only for tasks that may be redeliveries. The default always returns `true`.
+    /// The worker calls this closure for tasks that may be redeliveries or have waited long. The default always returns `true`.
     package var isAwaited: @Sendable (AgentTask) async -> Bool? = { _ in true }
     /// The functions, prompts and model that all agents use.
     package var kernel: Kernel
@@ -26,14 +29,20 @@ package struct AgentWorkerConfiguration: Sendable {
     package var servers: [String: MCPServer] = [:]
     /// The client through which agents reach grains and workflows. The default is not connected.
     package var cluster = OrchestraClient.unconnected
-    /// The maximum number of concurrent tasks per agent. The default is ``defaultConcurrency``.
-    package var concurrency: Int
+    /// The maximum number of concurrent tasks for agents and activities that declare none, or `nil` for the defaults.
+    package var concurrency: Int?
+    /// The leases that keep two workers from running one task. Without them, a task can repeat after a rebalance.
+    package var leases: TaskLeases?
+    /// Whether the worker may add partitions to its pool's topic. It must not if a grain consumes that topic.
+    package var mayAddPartitions = true
+    /// The routes of the external topics that this worker consumes.
+    package var routes: [TopicRoute] = []
+    /// The identity under which the records of external topics are delivered.
+    package var serviceIdentity = Caller.anonymous
     /// The id for static membership in the pool's consumer group. The default is the node id. It must be unique among
     /// live workers.
     ///
-    /// A worker that restarts with the same id regains its partitions immediately. A stopping worker stays in the
-    /// group, because it may restart and each rebalance can cause long tasks of other workers to run and be paid for
-    /// twice.
+    /// A worker that restarts with the same id regains its partitions immediately.
     package var instanceID: String
     /// The time without heartbeats after which the group reassigns a worker's partitions. The default is 10 seconds.
     package var sessionTimeout: Duration
@@ -52,7 +61,7 @@ package struct AgentWorkerConfiguration: Sendable {
     package var deadLettersTopic = "orchestra.dead-letters"
 
     package init(
-        nodeID: String, kafka: KafkaConfiguration, kernel: Kernel, concurrency: Int = defaultConcurrency,
+        nodeID: String, kafka: KafkaConfiguration, kernel: Kernel, concurrency: Int? = nil,
         instanceID: String? = nil,
         sessionTimeout: Duration = .seconds(10), shutdownGrace: Duration = .seconds(10),
         revocationGrace: Duration = .seconds(1), commitInterval: Duration = .milliseconds(500),
@@ -61,7 +70,7 @@ package struct AgentWorkerConfiguration: Sendable {
         self.nodeID = nodeID
         self.kafka = kafka
         self.kernel = kernel
-        self.concurrency = max(concurrency, 1)
+        self.concurrency = concurrency
         self.instanceID = instanceID ?? nodeID
         self.sessionTimeout = sessionTimeout
         self.shutdownGrace = shutdownGrace
@@ -69,5 +78,10 @@ package struct AgentWorkerConfiguration: Sendable {
         self.commitInterval = commitInterval
         self.limits = limits
         self.maximumResultSize = maximumResultSize
+    }
+
+    /// Returns the maximum number of concurrent tasks of an agent or activity.
+    package func concurrency(of agent: Agent) -> Int {
+        agent.concurrency ?? concurrency ?? (agent.isActivity ? Self.defaultActivityConcurrency : Self.defaultConcurrency)
     }
 }

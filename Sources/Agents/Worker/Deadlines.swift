@@ -22,11 +22,11 @@ final class Deadlines: Sendable {
     ///   finished.
     /// - Throws: Any error from the operation.
     func run(
-        until deadline: ContinuousClock.Instant, _ body: @escaping @Sendable () async throws -> String
+        until deadline: ContinuousClock.Instant, on executor: (any TaskExecutor)? = nil, _ body: @escaping @Sendable () async throws -> String
     ) async throws -> String? {
         // This task is unstructured because the timer needs a handle to cancel it. The caller awaits it and forwards
         // cancellation.
-        let work = Work { try await body() }
+        let work = Work(executorPreference: executor) { try await body() }
         state.withLock { state in
             state.watched[work] = deadline
             setTimer(deadline, &state)

@@ -1,6 +1,8 @@
 import Logging
 import OrchestraCore
 import OrchestraEventLog
+import OrchestraModels
+import OrchestraRecords
 import ServiceLifecycle
 import Synchronization
 
@@ -20,7 +22,7 @@ enum GroupMembership: Sendable {
     }
 }
 
-/// Consumes a pool's topic, runs the tasks in a fixed number of slots per agent, and commits the offsets.
+/// Consumes a pool's topic, runs the tasks that its ``TaskBoard`` selects, and commits the offsets.
 final class PoolMember: Sendable {
     private let configuration: AgentWorkerConfiguration
     private let runner: TaskRunner
@@ -28,6 +30,9 @@ final class PoolMember: Sendable {
     private let logger: Logger
     private let onChange: @Sendable (GroupMembership) -> Void
     private let consumer = Mutex<GroupConsumer?>(nil)
+    private let growth: PartitionGrowth
+    /// The tasks that were still running at the end of the drain timeout.
+    private let interrupted = Mutex<[AgentTask]>([])
 
     /// Creates a member that calls `onChange` whenever the state of its group membership changes.
     init(
@@ -38,29 +43,31 @@ final class PoolMember: Sendable {
         self.runner = runner
         self.logger = logger
         self.onChange = onChange
-        dispatcher = TaskDispatcher(limits: configuration.limits, agents: runner.execution.agents.keys)
+        growth = PartitionGrowth(configuration, logger: logger)
+        dispatcher = TaskDispatcher(
+            limits: configuration.limits, agents: runner.execution.agents.mapValues(configuration.concurrency(of:)))
     }
 
-    private enum Ended { case slot, committer, grace }
-
-    /// Runs tasks until graceful shutdown. It then stops consuming, waits for running tasks during the grace period,
-    /// commits the offsets and closes the consumer.
+    /// Runs tasks until graceful shutdown. It then leaves the group, so that other workers take over the queued tasks,
+    /// and waits for the running tasks until the drain timeout.
     ///
     /// - Throws: ``OrchestraError`` if the worker cannot continue.
     func run() async throws {
-        let outcome: Result<Void, any Error> = await withTaskGroup(of: Ended.self) { group in
-            let queues: [String?] = [nil] + Array(runner.execution.agents.keys)
-            for agent in queues {
-                for _ in 0..<configuration.concurrency {
-                    group.addTask {
-                        await self.work(for: agent)
-                        return .slot
-                    }
+        let outcome: Result<Void, any Error> = await withTaskGroup(of: Bool.self) { group in
+            // Each child task returns whether its end also ends the drain.
+            group.addTask {
+                await withDiscardingTaskGroup { tasks in
+                    for await ticket in self.dispatcher.tickets { tasks.addTask { await self.process(ticket) } }
                 }
+                return true
             }
             group.addTask {
-                await self.commitContinuously()
-                return .committer
+                await withDiscardingTaskGroup { services in
+                    services.addTask { await self.commitContinuously() }
+                    services.addTask { await self.growth.run() }
+                    services.addTask { await self.recordMetrics() }
+                }
+                return false
             }
             let outcome: Result<Void, any Error>
             do {
@@ -69,53 +76,80 @@ final class PoolMember: Sendable {
                 outcome = .failure(error)
             }
             dispatcher.close()
-            let grace = configuration.shutdownGrace
+            let deadline = ContinuousClock.now + configuration.shutdownGrace
+            await leave()
             group.addTask {
-                try? await Task.sleep(for: grace)
-                return .grace
+                try? await Task.sleep(until: deadline)
+                return true
             }
-            var slots = queues.count * configuration.concurrency
-            while slots > 0, let ended = await group.next() {
-                switch ended {
-                case .slot: slots -= 1
-                case .committer: break
-                case .grace: group.cancelAll()
-                }
-            }
+            _ = await group.contains(true)
             group.cancelAll()
             return outcome
         }
-        await leave()
+        await returnInterruptedTasks()
         try outcome.get()
     }
 
-    // MARK: Slots
+    private func recordMetrics() async {
+        repeat { dispatcher.read(runner.metrics.record) } while (try? await Task.sleep(for: .seconds(1))) != nil
+    }
 
-    /// The maximum number of unacknowledged results per slot.
-    ///
-    /// If a slot waited for each acknowledgement, fast agents would be limited to one task per round trip, and their
-    /// results would be sent in many small batches.
-    static let maximumUnwritten = 8
+    // MARK: Tasks
 
-    private func work(for agent: String?) async {
-        await withTaskGroup(of: Void.self) { writes in
-            var count = 0
-            while let ticket = await dispatcher.next(for: agent) {
-                do throws(TaskAbandoned) {
-                    guard let (result, letter) = try await runner.process(ticket) else {
-                        finish(ticket, isDone: true)
-                        continue
+    private func process(_ ticket: TaskBoard.Ticket) async {
+        defer { configuration.leases?.end(ticket) }
+        do throws(TaskAbandoned) {
+            let output: TaskRunner.Output?
+            switch try await runner.decide(ticket) {
+            case .skip: output = nil
+            case .run(let task): output = try await run(task, ticket)
+            case .observe(let task, let lease):
+                dispatcher.update { $0.move(ticket, to: .observing) }
+                output = try await runner.observe(task, from: ticket.record, lease: lease)
+            }
+            if let (result, letter) = output {
+                dispatcher.update { board in
+                    if result.outcome == .succeeded { board.recordSuccess(of: ticket, at: .now) }
+                    board.move(ticket, to: .writing)
+                }
+                try await runner.writer.write(result, letter: letter)
+            }
+            finish(ticket, isDone: true)
+        } catch {
+            finish(ticket, isDone: false)
+        }
+    }
+
+    private func run(_ task: AgentTask, _ ticket: TaskBoard.Ticket) async throws(TaskAbandoned) -> TaskRunner.Output {
+        let observer: @Sendable () -> Void = { [dispatcher] in
+            dispatcher.update { $0.recordRateLimit(of: ticket, at: .now) }
+        }
+        let output = await RateLimitObserver.$notify.withValue(observer) {
+            try? await runner.run(task, from: ticket.record)
+        }
+        if let output { return output }
+        if task.workflow != nil { interrupted.withLock { $0.append(task) } }
+        throw TaskAbandoned()
+    }
+
+    /// Tells workflows to retry the tasks that the drain timeout has interrupted, so that they do not count as crashes.
+    private func returnInterruptedTasks() async {
+        let tasks = interrupted.withLock { $0 }
+        guard !tasks.isEmpty, !Task.isCancelled else { return }
+        logger.warning(
+            "Tasks did not finish within agent.drain.timeout and will run again", metadata: ["count": "\(tasks.count)"])
+        let reason = "The worker \(configuration.nodeID) stopped before the attempt had finished."
+        await withTaskGroup(of: Void.self) { [runner] group in
+            group.addTask {
+                await withDiscardingTaskGroup { writes in
+                    for result in tasks.map({ runner.execution.interruptedResult($0, reason) }) {
+                        writes.addTask { try? await runner.writer.write(result, letter: nil) }
                     }
-                    writes.addTask {
-                        let isDone = (try? await self.runner.writer.write(result, letter: letter)) != nil
-                        self.finish(ticket, isDone: isDone)
-                    }
-                    count += 1
-                    if count >= PoolMember.maximumUnwritten { await writes.next() }
-                } catch {
-                    finish(ticket, isDone: false)
                 }
             }
+            group.addTask { try? await Task.sleep(for: PoolMember.leaveTimeout) }
+            await group.next()
+            group.cancelAll()
         }
     }
 
@@ -212,6 +246,7 @@ final class PoolMember: Sendable {
         case .assigned(let partitions):
             logger.info("Partitions assigned", metadata: ["count": "\(partitions.count)"])
             dispatcher.update { $0.assign(partitions) }
+            growth.didAssign(partitions)
             // A worker with an empty assignment is still a member.
             onChange(.member)
         case .revoked(let partitions):
@@ -229,17 +264,23 @@ final class PoolMember: Sendable {
 
     /// Drops the queued tasks of revoked partitions, waits briefly for running tasks, and commits the offsets.
     ///
-    /// A task that does not finish in time continues to run, and its result is valid. The partition's next owner also
-    /// receives that task.
+    /// A task that does not finish in time continues to run. The partition's next owner also receives that task,
+    /// finds its lease and does not run it.
     private func revoke(_ partitions: [TopicPartition], _ consumer: GroupConsumer) async {
         logger.info("Partitions revoked", metadata: ["count": "\(partitions.count)"])
         dispatcher.update { $0.drain(partitions) }
-        let deadline = ContinuousClock.now + configuration.revocationGrace
+        await prepareHandoff(of: partitions)
+        await commit(dispatcher.read { $0.committable(in: partitions) }, consumer)
+        dispatcher.update { $0.remove(partitions) }
+    }
+
+    /// Waits briefly for the running tasks of some partitions, or of all for `nil`, and renews the remaining leases.
+    private func prepareHandoff(of partitions: [TopicPartition]?) async {
+        let deadline = ContinuousClock.now + min(configuration.revocationGrace, configuration.shutdownGrace)
         while dispatcher.read({ $0.isRunning(partitions) }), ContinuousClock.now < deadline, !Task.isCancelled {
             try? await Task.sleep(for: .milliseconds(5))
         }
-        await commit(dispatcher.read { $0.committable(in: partitions) }, consumer)
-        dispatcher.update { $0.remove(partitions) }
+        await configuration.leases?.renew()
     }
 
     // MARK: Commits
@@ -274,14 +315,18 @@ final class PoolMember: Sendable {
         }
     }
 
-    /// The timeout of the final commit.
-    private static let lastCommitTimeout = Duration.seconds(3)
+    /// The timeout of each final request to Kafka.
+    private static let leaveTimeout = Duration.seconds(3)
 
     private func leave() async {
         guard let consumer = consumer.withLock({ $0 }) else { return }
+        await prepareHandoff(of: nil)
         await withTaskGroup(of: Void.self) { group in
-            group.addTask { _ = await self.commit(self.dispatcher.read { $0.committable() }, consumer) }
-            group.addTask { try? await Task.sleep(for: PoolMember.lastCommitTimeout) }
+            group.addTask {
+                await self.commit(self.dispatcher.read { $0.committable() }, consumer)
+                await consumer.unsubscribe()
+            }
+            group.addTask { try? await Task.sleep(for: PoolMember.leaveTimeout) }
             await group.next()
             // Closing the consumer also interrupts a commit that is stuck.
             await consumer.close()

@@ -1,29 +1,29 @@
-import DequeModule
+import OrchestraCore
 package import OrchestraEventLog
 package import OrchestraRecords
 
 /// The worker's scheduling state: queued records, running records and committable offsets. It performs no I/O.
 ///
-/// Each agent has its own queue, so a slow agent does not block the others. The worker keeps reading while any agent's
-/// queue has capacity. A partition is paused if its offset window is full. All partitions are paused if every queue is
-/// full or the queued records use too much memory. The caller must call ``pausing()`` after every change.
+/// Each agent has its own ``FairQueue`` and its own concurrency limit, so a slow agent does not block the others. The
+/// worker reads far ahead, because it can only be fair among the tasks that it has read. When the queues use half of
+/// their memory, further tasks are queued without their inputs, which the worker fetches from their workflows later.
 ///
-/// The queues are bounded by these limits plus one consumer batch. A queued task expires at its deadline, so it cannot
-/// block commits for longer than that.
+/// A partition is paused if its offset window is full. All partitions are paused if every queue is full or the queued
+/// records use too much memory. The caller must call ``pausing()`` after every change.
 ///
 /// A rebalance often revokes a partition and then assigns it to the same worker. A task that is still running is not
 /// started again. Its redelivered record finishes when the existing run does.
 package struct TaskBoard: Sendable {
     /// The limits at which the worker pauses reading.
     package struct Limits: Sendable, Hashable {
-        /// The maximum number of records from a partition's low-water mark onward. The default is 1,000.
+        /// The maximum number of records from a partition's low-water mark onward. The default is 1,000,000.
         package var window: Int
-        /// The number of queued records per agent. Reading pauses when every agent has this many. The default is 64.
+        /// The number of queued records per agent. Reading pauses when every agent has this many. The default is 200,000.
         package var waitingRecords: Int
-        /// The maximum size of all queued records and their decoded tasks, in bytes. The default is 16 MiB.
+        /// The maximum size of all queued records and their decoded tasks, in bytes. The default is 128 MiB.
         package var waitingBytes: Int
 
-        package init(window: Int = 1000, waitingRecords: Int = 64, waitingBytes: Int = 16 << 20) {
+        package init(window: Int = 1_000_000, waitingRecords: Int = 200_000, waitingBytes: Int = 128 << 20) {
             self.window = max(window, 1)
             self.waitingRecords = max(waitingRecords, 1)
             self.waitingBytes = max(waitingBytes, 1)
@@ -32,13 +32,56 @@ package struct TaskBoard: Sendable {
 
     /// A record to process.
     package struct Ticket: Sendable {
-        package let record: ConsumedRecord
+        package fileprivate(set) var record: ConsumedRecord
         /// The decoded task, or `nil` if the record is not a valid task.
-        package let task: AgentTask?
+        package fileprivate(set) var task: AgentTask?
         /// Whether the record may have been delivered before. This is true if it already existed when this worker
         /// started to read the partition. Later records are new to all workers.
         package let mayBeRedelivery: Bool
+        /// The number of the partition assignment in which the record was read.
+        let assignment: Int
+        /// The name of the task's agent, or `nil` if this worker does not have it.
+        let agent: String?
+        /// Whether the task's input was dropped to save memory.
+        fileprivate(set) var needsInput = false
+        /// The generation of the agent's ``AdaptiveLimit`` when the record was dequeued.
+        fileprivate var generation = 0
+
+        fileprivate var crashes: Int32 { task?.crashes ?? 0 }
+        fileprivate var isSuspect: Bool { crashes >= Quarantine<Ticket>.threshold }
     }
+
+    /// What a dequeued record is doing.
+    enum Phase {
+        /// The record occupies one of its agent's slots.
+        case active
+        /// The result is waiting for the broker's acknowledgement.
+        case writing
+        /// The record is waiting for another worker that has started its task.
+        case observing
+    }
+
+    /// The queue and the slots of one agent.
+    struct Lane {
+        fileprivate(set) var queue = FairQueue<Ticket>()
+        fileprivate(set) var limit: AdaptiveLimit
+        fileprivate(set) var active = 0
+        fileprivate var writing = 0
+
+        fileprivate var hasFreeSlot: Bool {
+            active < limit.current && active + writing < limit.current * TaskBoard.maximumUnwritten
+        }
+    }
+
+    /// The maximum number of unacknowledged results per slot.
+    ///
+    /// If a slot waited for each acknowledgement, fast agents would be limited to one task per round trip, and their
+    /// results would be sent in many small batches.
+    static let maximumUnwritten = 8
+    /// The number of slots for records that belong to no agent of this worker.
+    private static let otherSlots = 256
+    /// The size up to which an input is always kept in memory, in bytes.
+    private static let smallInput = 512
 
     private struct Partition {
         var window = OffsetWindow()
@@ -49,33 +92,42 @@ package struct TaskBoard: Sendable {
 
     private let limits: Limits
     private var partitions: [TopicPartition: Partition] = [:]
-    /// The queue of each agent. The `nil` queue holds invalid records and tasks for agents that this worker does not
+    /// The lane of each agent. The `nil` lane holds invalid records and tasks for agents that this worker does not
     /// have.
-    private var queues: [String?: Deque<Ticket>]
+    private(set) var lanes: [String?: Lane]
+    private var quarantine = Quarantine<Ticket>()
+    private var assignment = 0
     private var waitingBytes = 0
     private var isFull = false
-    /// The offsets of the running records, including those of revoked partitions.
-    private var running: [TopicPartition: Set<Int64>] = [:]
+    /// The phases of the dequeued records by offset, including those of revoked partitions.
+    private var running: [TopicPartition: [Int64: Phase]] = [:]
 
-    /// Creates a board with one queue for each named agent.
-    package init(limits: Limits, agents: some Sequence<String> = []) {
+    /// Creates a board with one lane for each agent.
+    ///
+    /// - Parameter agents: The maximum number of concurrent tasks of each agent, by name.
+    package init(limits: Limits, agents: [String: Int] = [:]) {
         self.limits = limits
-        queues = [nil: []]
-        for agent in agents { queues[agent] = [] }
+        lanes = [nil: Lane(limit: AdaptiveLimit(maximum: TaskBoard.otherSlots))]
+        for (agent, concurrency) in agents { lanes[agent] = Lane(limit: AdaptiveLimit(maximum: concurrency)) }
     }
 
-    package var waitingCount: Int { queues.values.reduce(0) { $0 + $1.count } }
+    package var waitingCount: Int { lanes.values.reduce(quarantine.count) { $0 + $1.queue.count } }
 
     /// Starts tracking newly assigned partitions.
     package mutating func assign(_ assigned: [TopicPartition]) {
+        assignment += 1
         for partition in assigned { partitions[partition] = Partition() }
     }
 
     /// Drops the queued records of these partitions. Running records continue and still count for ``committable(in:)``.
     package mutating func drain(_ revoked: [TopicPartition]) {
         let revoked = Set(revoked)
-        for agent in queues.keys { queues[agent]?.removeAll { revoked.contains($0.record.topicPartition) } }
-        waitingBytes = queues.values.joined().reduce(0) { $0 + TaskBoard.size($1) }
+        var tickets = quarantine.removeWaiting()
+        for agent in lanes.keys {
+            while let ticket = lanes[agent]?.queue.popFirst() { tickets.append(ticket) }
+        }
+        waitingBytes = 0
+        for ticket in tickets where !revoked.contains(ticket.record.topicPartition) { enqueue(ticket) }
     }
 
     /// Stops tracking these partitions. Their running records continue, and count again if the partitions are
@@ -102,11 +154,26 @@ package struct TaskBoard: Sendable {
         let firstEnd = partitions[place]?.firstEnd ?? end() ?? .max
         partitions[place]?.firstEnd = firstEnd
         // The task has been running since before a rebalance. That run will also finish this record.
-        if running[place]?.contains(record.offset) == true { return }
-        let ticket = Ticket(record: record, task: task, mayBeRedelivery: record.offset < firstEnd)
-        let agent = task.flatMap { queues[$0.agent] == nil ? nil : $0.agent }
-        queues[agent]?.append(ticket)
+        if running[place]?[record.offset] != nil { return }
+        var ticket = Ticket(
+            record: record, task: task, mayBeRedelivery: record.offset < firstEnd, assignment: assignment,
+            agent: task.flatMap { lanes[$0.agent] == nil ? nil : $0.agent })
+        if waitingBytes >= limits.waitingBytes / 2, let task, task.workflow != nil,
+            task.input.utf8.count > TaskBoard.smallInput
+        {
+            (ticket.record.value, ticket.needsInput) = (nil, true)
+            ticket.task?.input = ""
+        }
+        enqueue(ticket)
+    }
+
+    private mutating func enqueue(_ ticket: Ticket) {
         waitingBytes += TaskBoard.size(ticket)
+        guard !ticket.isSuspect else { return quarantine.append(ticket, crashes: ticket.crashes) }
+        let task = ticket.task
+        lanes[ticket.agent]?.queue.append(
+            ticket, tenant: Tenant(owning: task?.workflowId ?? ""), priority: task?.priority ?? 0,
+            key: task?.fairnessKey ?? "")
     }
 
     /// Records that the consumer has reached the end of a partition. `nextOffset` is past any transaction markers.
@@ -117,14 +184,45 @@ package struct TaskBoard: Sendable {
         partitions[place] = partition
     }
 
-    /// Removes the oldest record from an agent's queue and marks it as running.
+    /// Removes the next record from an agent's queue and gives it a slot, if one is free.
     ///
     /// - Parameter agent: The agent's name, or `nil` for the records that belong to no agent of this worker.
     package mutating func dequeue(for agent: String? = nil) -> Ticket? {
-        guard let ticket = queues[agent]?.popFirst() else { return nil }
+        guard lanes[agent]?.hasFreeSlot == true,
+            var ticket = quarantine.start(where: { $0.agent == agent }) ?? lanes[agent]?.queue.popFirst()
+        else { return nil }
         waitingBytes -= TaskBoard.size(ticket)
-        running[ticket.record.topicPartition, default: []].insert(ticket.record.offset)
+        lanes[agent]?.active += 1
+        ticket.generation = lanes[agent]?.limit.generation ?? 0
+        running[ticket.record.topicPartition, default: [:]][ticket.record.offset] = .active
         return ticket
+    }
+
+    /// Moves a dequeued record to a later phase, or forgets it if the phase is `nil`.
+    mutating func move(_ ticket: Ticket, to phase: Phase?) {
+        let (place, offset) = (ticket.record.topicPartition, ticket.record.offset)
+        switch running[place]?[offset] {
+        case nil: return
+        case .active:
+            lanes[ticket.agent]?.active -= 1
+            if ticket.isSuspect { quarantine.finish(crashes: ticket.crashes) }
+        case .writing: lanes[ticket.agent]?.writing -= 1
+        case .observing: break
+        }
+        if phase == .writing { lanes[ticket.agent]?.writing += 1 }
+        running[place]?[offset] = phase
+        if running[place]?.isEmpty == true { running[place] = nil }
+    }
+
+    /// Lowers the concurrency of a record's agent, because a provider has answered with a rate limit error.
+    mutating func recordRateLimit(of ticket: Ticket, at now: ContinuousClock.Instant) {
+        let active = lanes[ticket.agent]?.active ?? 0
+        lanes[ticket.agent]?.limit.recordRejection(generation: ticket.generation, running: active, at: now)
+    }
+
+    /// Raises the concurrency of a record's agent if a rate limit has lowered it.
+    mutating func recordSuccess(of ticket: Ticket, at now: ContinuousClock.Instant) {
+        lanes[ticket.agent]?.limit.recordSuccess(at: now)
     }
 
     /// Marks a record as no longer running.
@@ -132,15 +230,13 @@ package struct TaskBoard: Sendable {
     /// Pass `true` for `isDone` if the result was acknowledged. Otherwise the record was abandoned and must be
     /// redelivered.
     package mutating func finish(_ ticket: Ticket, isDone: Bool) {
-        let place = ticket.record.topicPartition
-        running[place]?.remove(ticket.record.offset)
-        if running[place]?.isEmpty == true { running[place] = nil }
-        if isDone { partitions[place]?.window.finish(ticket.record.offset) }
+        move(ticket, to: nil)
+        if isDone { partitions[ticket.record.topicPartition]?.window.finish(ticket.record.offset) }
     }
 
-    /// Returns whether any record of these partitions is still running.
-    package func isRunning(_ places: [TopicPartition]) -> Bool {
-        places.contains { running[$0] != nil }
+    /// Returns whether this worker is running or finishing a task of these partitions, or of any partition for `nil`.
+    package func isRunning(_ places: [TopicPartition]? = nil) -> Bool {
+        (places ?? Array(running.keys)).contains { running[$0]?.values.contains { $0 != .observing } == true }
     }
 
     /// Returns the offsets that are ready to be committed.
@@ -179,12 +275,13 @@ package struct TaskBoard: Sendable {
     /// Returns whether every agent's queue, or else the `nil` queue, has at least `count` records.
     private func hasEnough(_ count: Int) -> Bool {
         var fewest = Int.max
-        for (agent, queue) in queues where agent != nil { fewest = min(fewest, queue.count) }
-        return queues[nil, default: []].count >= count || (queues.count > 1 && fewest >= count)
+        for (agent, lane) in lanes where agent != nil { fewest = min(fewest, lane.queue.count) }
+        return lanes[nil]?.queue.count ?? 0 >= count || (lanes.count > 1 && fewest >= count)
     }
 
     private static func size(_ ticket: Ticket) -> Int {
+        // The constant covers the ticket itself and the other fields of its task.
         let value = ticket.record.value?.count ?? 0
-        return (ticket.task == nil ? value : 2 * value) + (ticket.record.key?.count ?? 0) + 100
+        return (ticket.task == nil ? value : 2 * value) + (ticket.record.key?.count ?? 0) + 600
     }
 }

@@ -1,55 +1,40 @@
-import DequeModule
+import OrchestraCore
 import OrchestraEventLog
 import Synchronization
 
-/// Dispatches the board's records to idle slots, and wakes the committer when offsets can be committed.
+/// Hands out the board's records when slots are free, and wakes the committer when offsets can be committed.
 final class TaskDispatcher: Sendable {
     typealias Ticket = TaskBoard.Ticket
 
     fileprivate struct State {
         var board: TaskBoard
         var isClosed = false
-        /// The idle slots of each agent, in the order in which they became idle.
-        var slots: [String?: Deque<CheckedContinuation<Ticket?, Never>>] = [:]
         /// The committer, while it waits for an offset to commit.
         var committer: CheckedContinuation<Bool, Never>?
     }
 
+    /// The records that have a slot and must be processed now. The number of slots bounds the stream's buffer.
+    let tickets: AsyncStream<Ticket>
+    private let continuation: AsyncStream<Ticket>.Continuation
+    private let agents: [String?]
     private let state: Mutex<State>
 
-    init(limits: TaskBoard.Limits, agents: some Sequence<String>) {
+    /// Creates a dispatcher. `agents` holds the maximum number of concurrent tasks of each agent.
+    init(limits: TaskBoard.Limits, agents: [String: Int]) {
+        (tickets, continuation) = AsyncStream.makeStream()
+        self.agents = [nil] + Array(agents.keys)
         state = Mutex(State(board: TaskBoard(limits: limits, agents: agents)))
     }
 
-    /// Returns the next record for one of an agent's slots, and suspends until there is one.
-    ///
-    /// - Parameter agent: The agent's name, or `nil` for the records that belong to no agent of this worker.
-    /// - Returns: The record, or `nil` after the dispatcher is closed.
-    func next(for agent: String?) async -> Ticket? {
-        await withCheckedContinuation { continuation in
-            let ticket: Ticket?? = state.withLock { state in
-                if state.isClosed { return .some(nil) }
-                if let ticket = state.board.dequeue(for: agent) { return ticket }
-                state.slots[agent, default: []].append(continuation)
-                return nil
-            }
-            if let ticket { continuation.resume(returning: ticket) }
-        }
-    }
-
-    /// Changes the board, then wakes the slots that have work now and the committer.
+    /// Changes the board, then hands out the records that can start and wakes the committer.
     func update<Result: Sendable>(_ change: @Sendable (inout TaskBoard) -> Result) -> Result {
-        let (result, wakeUps, committer) = state.withLock { state in
+        let (result, committer) = state.withLock { state in
             let result = change(&state.board)
-            var wakeUps: [(CheckedContinuation<Ticket?, Never>, Ticket)] = []
-            for agent in state.slots.keys where !state.isClosed {
-                while state.slots[agent]?.isEmpty == false, let ticket = state.board.dequeue(for: agent) {
-                    if let slot = state.slots[agent]?.popFirst() { wakeUps.append((slot, ticket)) }
-                }
+            for agent in agents where !state.isClosed {
+                while let ticket = state.board.dequeue(for: agent) { continuation.yield(ticket) }
             }
-            return (result, wakeUps, state.takeCommitter())
+            return (result, state.takeCommitter())
         }
-        for (slot, ticket) in wakeUps { slot.resume(returning: ticket) }
         committer?.resume(returning: true)
         return result
     }
@@ -73,17 +58,13 @@ final class TaskDispatcher: Sendable {
         }
     }
 
-    /// Stops dispatching. Slots finish their current records, and queued records are left for redelivery.
+    /// Stops dispatching. Running records continue, and queued records are left for redelivery.
     func close() {
-        let (slots, committer) = state.withLock { state in
+        let committer = state.withLock { state in
             state.isClosed = true
-            defer {
-                state.slots = [:]
-                state.committer = nil
-            }
-            return (state.slots, state.committer)
+            return state.committer.take()
         }
-        for slot in slots.values.joined() { slot.resume(returning: nil) }
+        continuation.finish()
         committer?.resume(returning: false)
     }
 }

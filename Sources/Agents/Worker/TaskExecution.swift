@@ -22,6 +22,10 @@ package struct TaskExecution: Sendable {
     /// The agents that were already logged as unknown or as having an unavailable model.
     private let loggedAgents = LoggedNames()
     private let deadlines = Deadlines()
+    private let blocking: BlockingMonitor?
+    private let transcripts = TranscriptCache()
+    /// The time after which a running task is watched for cancellation. Most activities have finished by then.
+    private static let watchDelay = Duration.milliseconds(200)
 
     /// Creates an executor for tasks.
     ///
@@ -32,16 +36,17 @@ package struct TaskExecution: Sendable {
     ///   - kernel: The kernel that the agents use.
     ///   - servers: The MCP servers, keyed by name.
     ///   - cluster: The client through which agents reach grains and workflows.
+    ///   - blocking: The monitor that warns about tasks that block their threads.
     ///   - now: The clock against which task deadlines are checked.
     ///   - logger: The logger for task failures.
     package init(
         _ agents: [Agent], worker: String, pool: AgentPool, kernel: Kernel, servers: [String: MCPServer]? = nil,
-        cluster: OrchestraClient,
+        cluster: OrchestraClient, blocking: BlockingMonitor? = nil,
         now: @escaping @Sendable () -> Timestamp = { .now }, logger: Logger
     ) {
         self.agents = Dictionary(agents.map { ($0.name, $0) }) { first, _ in first }
         (self.worker, self.pool, self.kernel, self.cluster) = (worker, pool, kernel, cluster)
-        (self.servers, self.now, self.logger) = (servers, now, logger)
+        (self.servers, self.blocking, self.now, self.logger) = (servers, blocking, now, logger)
     }
 
     /// Runs a task.
@@ -96,7 +101,7 @@ package struct TaskExecution: Sendable {
         var context = AgentContext(
             taskID: task.taskId, workflowID: task.workflowId, workflow: task.workflow, input: task.input,
             attempt: Int(task.attempts) + 1, kernel: kernel, deadline: deadline, caller: caller, cluster: cluster)
-        context.servers = servers
+        (context.servers, context.transcripts) = (servers, transcripts)
         do {
             let output = try await withSpan(
                 "invoke_agent \(agent.name)", context: .traced(by: task.traceParent), ofKind: .consumer
@@ -105,7 +110,7 @@ package struct TaskExecution: Sendable {
                 span.attributes[AgentTelemetry.Name.agentName] = agent.name
                 span.attributes["orchestra.task.id"] = task.taskId
                 span.attributes["orchestra.worker"] = worker
-                return try await self.run(agent, context, until: deadline)
+                return try await self.run(agent, context, whileNeeded: task)
             }
             AgentTelemetry.recordAgent(agent.name, outcome: "succeeded", duration: started.duration(to: .now))
             if loggedAgents.remove(agent.name) {
@@ -114,6 +119,10 @@ package struct TaskExecution: Sendable {
             return (result(task, startedAt, output: output, report: context.report), nil)
         } catch {
             guard !Task.isCancelled else { throw TaskAbandoned() }
+            if error is TaskNotNeeded {
+                AgentTelemetry.recordAgent(agent.name, outcome: "cancelled", duration: started.duration(to: .now))
+                return (interruptedResult(task, "The workflow no longer needed the attempt."), nil)
+            }
             // The workflow enforces the deadline itself, so that the step fails with the same error in every case.
             guard !(error is TaskTimedOut), ContinuousClock.now < deadline else {
                 AgentTelemetry.recordAgent(agent.name, outcome: "expired", duration: started.duration(to: .now))
@@ -150,14 +159,36 @@ package struct TaskExecution: Sendable {
         }
     }
 
-    /// Runs the agent. It rethrows the agent's error, or throws ``TaskTimedOut`` at the deadline.
-    private func run(
-        _ agent: Agent, _ context: AgentContext, until deadline: ContinuousClock.Instant
-    ) async throws -> String {
-        guard let output = try await deadlines.run(until: deadline, { try await agent.workWithBlobs(context) }) else {
-            throw TaskTimedOut()
+    /// Runs the agent, and cancels it at its deadline or when its workflow no longer needs the result.
+    ///
+    /// - Throws: The agent's error, ``TaskTimedOut`` or ``TaskNotNeeded``.
+    private func run(_ agent: Agent, _ context: AgentContext, whileNeeded task: AgentTask) async throws -> String {
+        try await withThrowingTaskGroup(of: String?.self) { group in
+            defer { group.cancelAll() }
+            group.addTask {
+                let output = try await deadlines.run(until: context.deadline, on: blocking?.executor(for: agent.name)) {
+                    try await agent.workWithBlobs(context)
+                }
+                guard let output else { throw TaskTimedOut() }
+                return output
+            }
+            if task.workflow != nil {
+                group.addTask {
+                    try await Task.sleep(for: TaskExecution.watchDelay)
+                    try await cluster.waitUntilNotNeeded(task)
+                    if context.cancellation.cancel() { throw TaskNotNeeded() }
+                    return nil
+                }
+            }
+            for try await case let output? in group { return output }
+            throw CancellationError()
         }
-        return output
+    }
+
+    /// Returns the result of an attempt that ended through no fault of its own. The workflow retries the task if it
+    /// still needs it.
+    func interruptedResult(_ task: AgentTask, _ reason: String) -> AgentResult {
+        result(task, now(), error: reason, retryAfter: .zero)
     }
 
     private func result(
@@ -186,6 +217,27 @@ extension Agent {
 }
 
 private struct TaskTimedOut: Error {}
+private struct TaskNotNeeded: Error {}
+
+/// Decides whether a task is cancelled or starts a side effect that must finish, whichever is requested first.
+final class CancellationGate: Sendable {
+    private let isCancelled = Mutex<Bool?>(nil)
+
+    /// Returns whether the task may be cancelled.
+    func cancel() -> Bool { decide(isCancelled: true) }
+
+    /// Keeps the workflow from cancelling the task from now on. The deadline still applies.
+    ///
+    /// - Throws: `CancellationError` if the task is already being cancelled.
+    func close() throws { if decide(isCancelled: false) { throw CancellationError() } }
+
+    private func decide(isCancelled request: Bool) -> Bool {
+        isCancelled.withLock { decision in
+            decision = decision ?? request
+            return decision == true
+        }
+    }
+}
 
 /// A bounded set of the names that have already been logged.
 private final class LoggedNames: Sendable {

@@ -5,35 +5,100 @@ import OrchestraCore
 import OrchestraEventLog
 import OrchestraGrains
 import OrchestraRecords
+import ServiceLifecycle
 import Synchronization
 
 /// Decodes a record, runs its task, and returns the records to publish.
 struct TaskRunner: Sendable {
+    /// The records to publish before a record is finished.
+    typealias Output = (result: AgentResult, letter: DeadLetter?)
+
+    enum Decision {
+        case run(AgentTask)
+        /// Another worker has started the task.
+        case observe(AgentTask, lease: String)
+        /// The record is invalid, or its workflow no longer needs a result.
+        case skip
+    }
+
+    /// The time in the queue after which a task's workflow may well have been cancelled.
+    private static let longQueueTime = Duration.seconds(1)
+    private static let retryDelay = Duration.seconds(1)
+
     let configuration: AgentWorkerConfiguration
     let execution: TaskExecution
     let codec: RecordCodec
     let writer: ResultWriter
+    let metrics: WorkerMetrics
     let logger: Logger
 
-    /// Processes one record.
+    /// Decides what to do with a record, and takes the lease of a task that this worker must run.
     ///
-    /// - Returns: The result and the optional dead letter that ``writer`` must publish before the record is finished.
-    ///   It is `nil` if the record is invalid or its workflow no longer needs a result.
     /// - Throws: ``TaskAbandoned`` if the surrounding task was cancelled. The record must then be redelivered.
-    func process(_ ticket: TaskBoard.Ticket) async throws(TaskAbandoned) -> (result: AgentResult, letter: DeadLetter?)?
-    {
-        let record = ticket.record
-        let found = if let task = ticket.task { task } else { try await retryDecoding(record) }
-        guard let task = found else { return nil }
-        if ticket.mayBeRedelivery, await !isAwaited(task) {
-            logger.debug("Skipping a task that its workflow no longer needs", metadata: ["task": "\(task.taskId)"])
-            return nil
+    func decide(_ ticket: TaskBoard.Ticket) async throws(TaskAbandoned) -> Decision {
+        let found = if let task = ticket.task { task } else { try await retryDecoding(ticket.record) }
+        guard var task = found else { return .skip }
+        var isNeeded = true
+        if ticket.mayBeRedelivery {
+            isNeeded = await isAwaited(task)
+        } else if task.workflow != nil, task.createdAt.advanced(by: TaskRunner.longQueueTime) < .now {
+            isNeeded = await configuration.isAwaited(task) ?? true
         }
+        guard isNeeded else {
+            logger.debug("Skipping a task that its workflow no longer needs", metadata: ["task": "\(task.taskId)"])
+            return .skip
+        }
+        // Only workflows can say whether they have received a result, so the tasks of other grains have no leases.
+        guard let leases = configuration.leases, task.workflow != nil else { return .run(task) }
+        var claim = await leases.claim(ticket, task)
+        while claim == nil, ticket.needsInput || isCostly(task) {
+            guard !hasExpired(task) else { return .skip }
+            try await TaskAbandoned.sleep(for: TaskRunner.retryDelay)
+            claim = await leases.claim(ticket, task)
+        }
+        switch claim {
+        case .notNeeded: return .skip
+        case .held(let lease): return .observe(task, lease: lease)
+        case .granted(let input): task.input = input ?? task.input
+        case nil: break
+        }
+        leases.begin(ticket, task)
+        return .run(task)
+    }
+
+    /// Makes one attempt of a task.
+    ///
+    /// - Throws: ``TaskAbandoned`` if the surrounding task was cancelled.
+    func run(_ task: AgentTask, from record: ConsumedRecord) async throws(TaskAbandoned) -> Output {
+        metrics.recordStart(of: task)
         let (result, failure) = try await execution.run(task)
         let letter = failure.map {
             deadLetter(record, code: Topics.failedTaskCode, reason: $0, attempts: result.attempts)
         }
         return (result, letter)
+    }
+
+    /// Waits for the worker that has started a task.
+    ///
+    /// - Returns: The report of that worker's crash, or `nil` if the workflow no longer needs this attempt.
+    /// - Throws: ``TaskAbandoned`` if this worker is stopping.
+    func observe(_ task: AgentTask, from record: ConsumedRecord, lease: String) async throws(TaskAbandoned) -> Output? {
+        let didCrash = try? await cancelWhenGracefulShutdown {
+            try await configuration.leases?.waitForHolder(of: lease, task) ?? false
+        }
+        guard let didCrash else { throw TaskAbandoned() }
+        guard didCrash else { return nil }
+        let (worker, maximum) = (TaskLeases.worker(of: lease), Quarantine<AgentTask>.maximumCrashes)
+        var result = execution.interruptedResult(task, "The worker \(worker) crashed during the attempt.")
+        (result.worker, result.errorCode) = (worker, OrchestraError.Code.workerCrashed.rawValue)
+        guard task.crashes >= maximum - 1 else { return (result, nil) }
+        let code = OrchestraError.Code.poisonMessage.rawValue
+        let reason =
+            "The task \(task.taskId) of \"\(task.agent)\" has crashed its worker \(maximum) times. Check the log of the "
+            + "worker \(worker), fix the cause, and reset the workflow."
+        logger.error("A task keeps crashing workers and has failed", metadata: ["task": "\(task.taskId)", "agent": "\(task.agent)"])
+        (result.error, result.errorCode, result.retryAfterMilliseconds) = (reason, code, nil)
+        return (result, deadLetter(record, code: code, reason: reason, attempts: result.attempts))
     }
 
     /// Decodes a record, and waits if the schema registry is unavailable.
@@ -85,21 +150,32 @@ struct TaskRunner: Sendable {
 
     /// Returns whether a task that may be a redelivery should run.
     private func isAwaited(_ task: AgentTask) async -> Bool {
-        // Workflows enforce their own deadlines, so expired tasks are skipped without a query. A new consumer group can
-        // read several days of them.
-        while task.deadline.advanced(by: .seconds(60)) > .now {
+        while !hasExpired(task) {
             if let isAwaited = await configuration.isAwaited(task) { return isAwaited }
-            // The workflow cannot be reached. For a cheap task, a duplicate run is better than a delay.
-            guard execution.agents[task.agent]?.isCostly == true else { return true }
-            do { try await Task.sleep(for: .seconds(1)) } catch { return true }
+            guard isCostly(task) else { return true }
+            do { try await Task.sleep(for: TaskRunner.retryDelay) } catch { return true }
         }
         return false
     }
 
+    /// Whether a task must wait while its workflow cannot be reached. For a cheap task, a duplicate run is better than
+    /// a delay.
+    private func isCostly(_ task: AgentTask) -> Bool { execution.agents[task.agent]?.isCostly == true }
+
+    /// Workflows enforce their own deadlines, so expired tasks are skipped without a query. A new consumer group can
+    /// read several days of them.
+    private func hasExpired(_ task: AgentTask) -> Bool { task.deadline.advanced(by: .seconds(60)) <= .now }
+
     private func deadLetter(_ record: ConsumedRecord, code: String, reason: String, attempts: Int32) -> DeadLetter {
-        DeadLetter(
+        DeadLetter(record, code: code, reason: reason, attempts: attempts, node: configuration.nodeID)
+    }
+}
+
+extension DeadLetter {
+    init(_ record: ConsumedRecord, code: String, reason: String, attempts: Int32, node: String) {
+        self.init(
             topic: record.topicPartition.topic, partition: record.topicPartition.partition, offset: record.offset,
-            code: code, reason: String(reason.prefix(2000)), attempts: attempts, node: configuration.nodeID, at: .now,
+            code: code, reason: String(reason.prefix(2000)), attempts: attempts, node: node, at: .now,
             payload: record.value?.prefix(ResultWriter.maximumPayload),
             payloadSize: Int32(clamping: record.value?.count ?? 0))
     }

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Foundation
 import Logging
+import OrchestraAgents
 import OrchestraCore
 import OrchestraEventLog
 import OrchestraGrains
@@ -156,7 +157,7 @@ struct DoctorCommand: ApplicationCommand {
                 }
                 let summary = "Kafka at \(kafka.bootstrapServers) is reachable with \(replication.brokers) broker(s)."
                 let replicationFactor = Int16(configuration[ConfigurationKeys.topicReplication])
-                return await [Finding(.ok, summary)] + topics(configuration, replication, admin, kafka.names)
+                return await [Finding(.ok, summary)] + topics(configuration, replication, admin, kafka.names) + workers(admin, kafka.names)
                     + integrity(configuration) + permissions(kafka, admin, replicationFactor, logger)
             }
         } catch {
@@ -188,6 +189,27 @@ struct DoctorCommand: ApplicationCommand {
             findings.append(Finding(.warning, risk.message, risk.nextStep))
         }
         return findings.isEmpty ? [Finding(.ok, "The cluster's topics have \(wanted) partitions each.")] : findings
+    }
+
+    /// Checks that every worker has a partition of its pool's topic.
+    private static func workers(_ admin: Admin, _ names: ClusterNames) async -> [Finding] {
+        let topics = (try? await admin.replication(timeout: .seconds(10)).replicationFactors.keys.sorted()) ?? []
+        let counts = try? await admin.partitionCounts(of: topics.filter(AgentPool.isTaskTopic), timeout: .seconds(10))
+        var findings: [Finding] = []
+        for (topic, count) in (counts ?? [:]).sorted(by: { $0.key < $1.key }) {
+            let pool = AgentPool(String(topic.dropFirst(Topics.agentTasks.count + 1))) ?? .default
+            guard let workers = try? await admin.describeGroup(pool.groupID, timeout: .seconds(10)).members.count,
+                workers > count
+            else { continue }
+            let name = names.kafkaName(of: topic)
+            findings.append(
+                Finding(
+                    .warning,
+                    "The pool \(pool) has \(workers) workers, but \(name) has \(count) partitions, so some are idle.",
+                    PartitionGrowth.nextStep(topic: name, count: Int32(clamping: workers))
+                        + ". If a grain consumes this topic, its count cannot change. Use another pool instead."))
+        }
+        return findings
     }
 
     /// Compares the topics and the registry with the cluster's manifest, and reports stopped partitions.

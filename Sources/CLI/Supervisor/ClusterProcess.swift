@@ -32,11 +32,15 @@ final class ClusterProcess {
     private let yield: AsyncStream<Input>.Continuation
 
     /// Prepares the cluster's log files. The caller must hold the lock of `directory`.
-    init(plan: ClusterPlan, directory: DataDirectory, reporter: any ClusterReporter) throws(OrchestraError) {
+    ///
+    /// - Parameter drainTimeout: The additional time that a stopping child has for its running tasks.
+    init(plan: ClusterPlan, directory: DataDirectory, reporter: any ClusterReporter, drainTimeout: Duration) throws(OrchestraError) {
         self.plan = plan
         self.directory = directory
         self.reporter = reporter
-        supervisor = Supervisor(stages: plan.stages.map { $0.map(\.name) })
+        var timing = Supervisor.Timing()
+        timing.stopGrace += drainTimeout
+        supervisor = Supervisor(stages: plan.stages.map { $0.map(\.name) }, timing: timing)
         (inputs, yield) = AsyncStream.makeStream()
         try directory.make(directory.logDirectory)
         for child in plan.children {

@@ -5,7 +5,7 @@ import OrchestraCore
 import OrchestraGrains
 import OrchestraWorkflows
 
-/// The endpoints that act on an existing workflow: signal, approve or reject, resume, reset and fork.
+/// The endpoints that act on a workflow: signal, query, approve or reject, resume, reset and fork.
 struct ActionEndpoint: Sendable {
     let limits: GatewayLimits
     let calls: WorkflowCalls
@@ -26,6 +26,53 @@ struct ActionEndpoint: Sendable {
                 DeliverSignal(name, text: stored), to: id, timeout: limits.callTimeout * 2)
             return .json(.accepted, .object([("workflowId", .string(id)), ("signal", .string(name))]))
         }
+    }
+
+    /// Handles `POST /v1/workflows/{id}/signal-with-start` with `{"workflow", "input", "signal", "value"?}`.
+    func signalWithStart(_ request: Request, _ context: Routes.Context) async throws -> Response {
+        let (id, calls) = (try context.workflowID(isChange: true), calls.from(context))
+        let key = try request.idempotencyKey()
+        let members = ["workflow", "input", "signal", "value"]
+        return try await bodies.members(members, request, context, mayBeLarge: true) { body in
+            guard let name = try body.text("workflow"), let input = body["input"].map({ Payload($0) }),
+                let signal = try body.text("signal"), DeliverSignal.isName(signal),
+                id.utf8.count <= TriggerEndpoint.maximumIDLength
+            else {
+                throw Problem.invalid(
+                    "\"workflow\", \"input\" or \"signal\" is missing, or the signal's name or the id is too long.",
+                    "Use a signal name of 1 to 200 bytes and an id of at most \(TriggerEndpoint.maximumIDLength) bytes.")
+            }
+            let value = Payload(body["value"] ?? .string(""))
+            context.audit?.note(["name": name, "signal": signal])
+            try admission.check(name, input)
+            try limits.check(largeInputSize: value.text.utf8.count)
+            try await admission.checkChosenID(id, self.calls, by: context.caller)
+            try await admission.checkQuota(id, size: input.text.utf8.count, isSchedule: name == Schedule.name, calls)
+            var start = StartWorkflow(name, try await calls.offload(input: input, of: name, id: id))
+            start.signal = DeliverSignal(signal, text: try await calls.cluster.blobs(of: id).offload(value))
+            _ = try await calls.cluster.grain(WorkflowGrain.self, key: id).send(
+                start, timeout: limits.callTimeout * 2,
+                requestID: key.map { WorkflowIdentity.id(forKey: $0, of: context.caller) })
+            var response = Response.json(.accepted, ["workflowId": .string(id), "signal": .string(signal)])
+            response.locate(workflow: id)
+            return response
+        }
+    }
+
+    /// Handles `GET /v1/workflows/{id}/queries/{name}`.
+    func query(_ request: Request, _ context: Routes.Context) async throws -> Response {
+        let (id, calls) = (try context.workflowID(isChange: false), calls.from(context))
+        let name = context.parameters.get("name")?.percentDecoded ?? ""
+        let json = try await bodies.admit(context) {
+            try await calls.cluster.grain(WorkflowGrain.self, key: id)
+                .query(GetQueryValue(name: name), timeout: limits.callTimeout * 2).value
+        }
+        guard let json else {
+            throw Problem(
+                .notFound, "notFound", "The workflow has not set the query value \"\(name.prefix(100))\".",
+                nextStep: "Check the name, or ask again when the workflow has progressed.")
+        }
+        return .json(.ok, text: Array(json.utf8))
     }
 
     /// Handles `POST /v1/approvals/{id}` with the body `{"decision": "approve" | "reject", "note", "edited"}`.

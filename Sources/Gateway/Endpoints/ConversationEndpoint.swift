@@ -51,13 +51,15 @@ struct ConversationEndpoint: Sendable {
         var attachments: [Attachment]
         /// The id that deduplicates retries.
         var id: String?
+        var ifBusy: BusyPolicy
         var includesReasoning: Bool
     }
 
-    /// Handles `POST /v1/conversations/{id}` with `{"agent", "text", "attachments"?, "message"?, "reasoning"?}`.
+    /// Handles `POST /v1/conversations/{id}` with `{"agent", "text", "attachments"?, "message"?, "ifBusy"?,
+    /// "reasoning"?}`.
     func send(_ request: Request, _ context: Routes.Context) async throws -> Response {
         let (id, calls) = (try context.workflowID(isChange: true), calls.from(context))
-        let members = ["agent", "text", "attachments", "message", "reasoning"]
+        let members = ["agent", "text", "attachments", "message", "ifBusy", "reasoning"]
         let (conversation, message) = try await bodies.members(members, request, context, mayBeLarge: true) { body in
             let attachments = try ConversationEndpoint.attachments(body["attachments"] ?? [])
             guard let agent = try body.text("agent"), let text = try body.text("text"),
@@ -70,8 +72,11 @@ struct ConversationEndpoint: Sendable {
             guard let includesReasoning = (body["reasoning"] ?? false).boolValue else {
                 throw Problem.invalid("\"reasoning\" is not a Boolean.", "Use true or false, without quotes.")
             }
+            guard let ifBusy = BusyPolicy(rawValue: try body.text("ifBusy") ?? "queue") else {
+                throw Problem.invalid("\"ifBusy\" is not a known policy.", #"Use "queue", "interrupt" or "reject"."#)
+            }
             var message = Message(
-                text: text, attachments: [], id: try body.text("message"), includesReasoning: includesReasoning)
+                text: text, attachments: [], id: try body.text("message"), ifBusy: ifBusy, includesReasoning: includesReasoning)
             context.audit?.note(["agent": agent])
             try admission.limits.check(largeInputSize: text.utf8.count)
             try await admission.checkChosenID(id, self.calls, by: context.caller)
@@ -122,7 +127,7 @@ struct ConversationEndpoint: Sendable {
         do {
             let (text, usage) = try await cancelWhenGracefulShutdown {
                 try await conversation.answer(
-                    to: message.text, message.attachments, as: message.id, timeout: ConversationEndpoint.timeout,
+                    to: message.text, message.attachments, as: message.id, ifBusy: message.ifBusy, timeout: ConversationEndpoint.timeout,
                     includesReasoning: message.includesReasoning, onEvent: onEvent)
             }
             return Update(name: "answer", data: ["text": .string(text), "usage": usage.members])
@@ -132,7 +137,7 @@ struct ConversationEndpoint: Sendable {
                 name: "failure",
                 data: [
                     "message": .string(error.message), "nextStep": .string(error.nextStep),
-                    "cause": .string(error.causeCode?.rawValue),
+                    "code": .string(error.code.rawValue), "cause": .string(error.causeCode?.rawValue),
                 ])
         }
     }

@@ -3,7 +3,7 @@ import OrchestraCore
 import OrchestraGrains
 import OrchestraWorkflows
 
-/// The endpoints that list workflows and pending approval requests.
+/// The endpoints that list workflows, flow control queues and pending approval requests.
 struct ListEndpoint: Sendable {
     let cluster: OrchestraClient
     let limits: GatewayLimits
@@ -33,6 +33,30 @@ struct ListEndpoint: Sendable {
         ]
         if list.isIncomplete { members.append(("incomplete", .bool(true))) }
         return .json(.ok, .object(members))
+    }
+
+    /// Handles `GET /v1/queues`.
+    func queues(_ request: Request, _ context: Routes.Context) async throws -> Response {
+        let parameters = try QueryParameters(request.uri.query, known: ["workflow", "limit", "after"])
+        let list = try await bodies.admit(context) {
+            try await cluster(for: context).flowControlQueues(
+                of: parameters["workflow"], limit: parameters.number("limit", in: 1...1_000, default: 50),
+                after: parameters.cursor, timeout: limits.callTimeout * 2)
+        }
+        var body: JSONValue = ["queues": .array(list.queues.map(\.json)), "next": .string(list.next)]
+        if list.isIncomplete { body.set("incomplete", true) }
+        return .json(.ok, body)
+    }
+
+    /// Handles `GET /v1/queues/{workflow}/{key}`.
+    func queue(_ request: Request, _ context: Routes.Context) async throws -> Response {
+        let workflow = context.parameters.get("workflow")?.percentDecoded ?? ""
+        let key = context.parameters.get("key")?.percentDecoded ?? ""
+        let queue = try await bodies.admit(context) {
+            try await cluster(for: context).flowControlQueue(of: workflow, key: key)
+        }
+        guard let queue else { throw Problem(.notFound, "notFound", "No workflow runs or waits under this key.") }
+        return .json(.ok, queue.json)
     }
 
     private func cluster(for context: Routes.Context) -> OrchestraClient {

@@ -142,7 +142,7 @@ struct ChatEndpoint: Sendable {
             return try await cancelWhenGracefulShutdown {
                 try await calls.cluster.answer(
                     run.request.conversation, id: run.id, timeout: ChatEndpoint.timeout,
-                    includesReasoning: run.request.includesReasoning, onEvent: onEvent)
+                    includesReasoning: run.request.includesReasoning, isLive: run.request.isStreamed, onEvent: onEvent)
             }
         } catch let error as OrchestraError where error.code == .conflict {
             // OpenAI clients retry after a 409, so respond with 422 instead.

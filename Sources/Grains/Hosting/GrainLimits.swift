@@ -49,6 +49,8 @@ package struct GrainLimits: Sendable, Hashable {
     /// commands until memory is freed.
     package var maximumSiloStateBytes = 2 << 30
     package var quotas = TenantQuotas()
+    /// The external topics that turns may publish to, or `nil` in a test cluster, which allows all topics.
+    package var externalTopics: Set<String>?
 
     package init() {}
 }

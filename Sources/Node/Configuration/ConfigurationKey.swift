@@ -92,10 +92,10 @@ extension ConfigurationKey where Value == String {
 
 extension ConfigurationKey where Value == Int {
     static func integer(
-        _ name: String, in range: ClosedRange<Int>, default defaultValue: Int, usedBy: [String], help: String
+        _ name: String, in range: ClosedRange<Int>, default defaultValue: Int?, usedBy: [String], help: String
     ) -> Self {
         make(
-            name, fileType: .integer, default: "\(defaultValue)",
+            name, fileType: .integer, default: defaultValue.map(String.init),
             allowed: "an integer from \(range.lowerBound) to \(range.upperBound)", usedBy: usedBy, help: help
         ) { Int($0).flatMap { range.contains($0) ? $0 : nil } }
     }

@@ -157,10 +157,10 @@ package struct ConfigurationKeys: Sendable {
         "silo.workflow.retention", in: .seconds(1)...(.seconds(366 * 86_400)), default: "7d", usedBy: ["up", "silo"],
         help: "How long a finished workflow remains available for queries.")
     let siloServiceUser = ConfigurationKey<String>.text(
-        "silo.service.user", default: "kafka", usedBy: ["up", "silo"],
+        "silo.service.user", default: "kafka", usedBy: ["up", "silo", "agent"],
         help: "The user name under which work runs when a record in a Kafka topic starts it.")
     let siloServiceGroups = ConfigurationKey<String>.text(
-        "silo.service.groups", allowed: "names, separated by commas", usedBy: ["up", "silo"],
+        "silo.service.groups", allowed: "names, separated by commas", usedBy: ["up", "silo", "agent"],
         help: "The groups of silo.service.user.")
     let tenantBytes = ConfigurationKey<PerTenant>.perTenant(
         "quota.tenant.bytes", example: "500000000,acme=2000000000", usedBy: ["up", "silo"],
@@ -223,9 +223,13 @@ package struct ConfigurationKeys: Sendable {
         "agent.pool", usedBy: ["agent"],
         help: "The pool whose agents and activities this worker runs. `up` starts workers for every pool.")
     package let agentConcurrency = ConfigurationKey<Int>.integer(
-        "agent.concurrency", in: 1...10_000, default: AgentWorkerConfiguration.defaultConcurrency,
-        usedBy: ["up", "agent"],
-        help: "The maximum number of tasks that one worker runs concurrently for each agent.")
+        "agent.concurrency", in: 1...100_000, default: nil, usedBy: ["up", "agent"],
+        help: "The maximum number of tasks that one worker runs concurrently for each agent or activity that declares "
+            + "no limit. The default is 4096 for an agent and 256 for an activity.")
+    package let agentDrainTimeout = ConfigurationKey<Duration>.duration(
+        "agent.drain.timeout", in: .seconds(1) ... .seconds(86_400), default: "30s", usedBy: ["up", "agent"],
+        help: "The time that a stopping worker waits for its running tasks. Tasks that take longer run again on "
+            + "another worker.")
     let agentModel = ConfigurationKey<String>.text(
         "agent.model", allowed: "a name from model.NAME.*, PROVIDER:MODEL, a model's id, or local",
         usedBy: ["up", "agent"],

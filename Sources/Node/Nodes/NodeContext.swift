@@ -49,6 +49,15 @@ package struct NodeContext: Sendable {
         return kafka
     }
 
+    /// The identity of work that a Kafka record starts.
+    var serviceIdentity: Caller {
+        let groups = configuration.optional(ConfigurationKeys.siloServiceGroups)?.split(separator: ",") ?? []
+        return .service(configuration[ConfigurationKeys.siloServiceUser], groups: Set(groups.map(String.init)))
+    }
+
+    /// The time that the node needs to finish its work when it stops, in addition to the time for a normal shutdown.
+    package var drainTimeout: Duration { role == "agent" ? configuration[ConfigurationKeys.agentDrainTimeout] : .zero }
+
     func makeCodec(http: HTTPClient) -> RecordCodec {
         RecordCodec(registry: SchemaRegistryClient(configuration, http: http), names: configuration.clusterNames)
     }

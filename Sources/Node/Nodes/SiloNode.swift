@@ -38,9 +38,8 @@ extension Node {
         configuration.acceptsInputGaps = context.configuration[ConfigurationKeys.siloInputGaps] == "accept"
         configuration.limits.idleTime = context.configuration[ConfigurationKeys.siloIdleTime]
         configuration.limits.quotas = TenantQuotas(context.configuration)
-        let groups = context.configuration.optional(ConfigurationKeys.siloServiceGroups)?.split(separator: ",") ?? []
-        configuration.serviceIdentity = .service(
-            context.configuration[ConfigurationKeys.siloServiceUser], groups: Set(groups.map(String.init)))
+        configuration.limits.externalTopics = Set(application.topics.filter { $0.deliver == nil }.map(\.topic))
+        configuration.serviceIdentity = context.serviceIdentity
         let workflows = try WorkflowCatalog(
             application.workflows, agents: application.agents.routes,
             retention: context.configuration[ConfigurationKeys.workflowRetention], logger: context.logger("silo"),
@@ -51,7 +50,7 @@ extension Node {
         let silos = try ClusterSilos(
             nodeID: context.nodeID, membership: membership.service, partitionCount: configuration.partitionCount)
         let silo = try Silo(
-            configuration, grains: workflows.hosting([AccessKeys.self, BlobStoreRegistry.self] + application.grains),
+            configuration, grains: workflows.hosting([AccessKeys.self, BlobStoreRegistry.self, TaskStarts.self] + application.grains),
             codec: context.makeCodec(http: http),
             network: silos,
             leaving: { isLeaving in

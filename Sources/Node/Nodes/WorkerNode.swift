@@ -14,12 +14,13 @@ extension Node {
     package static func worker(of application: Orchestra, _ context: NodeContext) throws -> Node {
         let pool = context.configuration[ConfigurationKeys.agentPool]
         let agents = try application.agents(of: pool)
-        let concurrency = context.configuration[ConfigurationKeys.agentConcurrency]
+        let concurrency = context.configuration.optional(ConfigurationKeys.agentConcurrency)
         // The agents' concurrency is the only limit on model calls. A task can make several requests at once.
-        let http = HTTPClient(
-            HTTPClient.Configuration(maximumConcurrentRequests: 4 * concurrency * agents.count + 1_024))
+        let slots = agents.reduce(0) { $0 + ($1.concurrency ?? concurrency ?? AgentWorkerConfiguration.defaultConcurrency) }
+        let http = HTTPClient(HTTPClient.Configuration(maximumConcurrentRequests: 4 * slots + 1_024))
+        let generation = try context.nextGeneration()
         let membership = try context.makeMembership(
-            role: .agent, generation: try context.nextGeneration(),
+            role: .agent, generation: generation,
             listen: context.configuration[ConfigurationKeys.clusterListen], defaultSeeds: [DefaultAddress.silo])
         let silos = try ClusterSilos(
             nodeID: context.nodeID, membership: membership.service,
@@ -46,13 +47,22 @@ extension Node {
         let client = OrchestraClient(handler: silos, blobStore: context.configuration.makeBlobStore())
         configuration.cluster = client
         configuration.isAwaited = { await owners.isAwaited($0) }
+        let liveness = WorkerLiveness(membership.service)
+        configuration.leases = TaskLeases(cluster: client, worker: context.nodeID, generation: generation) {
+            await liveness.isAlive($0, generation: $1)
+        }
+        configuration.shutdownGrace = context.drainTimeout
+        configuration.mayAddPartitions = !application.consumes(pool.topic)
+        if pool == .default { configuration.routes = application.topics }
+        configuration.serviceIdentity = context.serviceIdentity
         let worker = try AgentWorker(
             configuration, agents: agents, codec: context.makeCodec(http: http), logger: context.logger("agent"))
         let admin = context.makeAdminServer(membership, isReady: { worker.isReady })
         return Node(
             name: context.nodeID, client: client,
+            // Services stop in reverse order. The worker drains before the node leaves, because its leases end then.
             services: [
-                membership.network, calls, worker, silos, admin, membership.service,
+                membership.network, calls, silos, admin, membership.service, worker,
                 BlobService(context: context, cluster: client),
             ],
             ready: {

@@ -1,45 +1,72 @@
 import OrchestraCore
 package import OrchestraEventLog
 
-/// Distributes tasks over the partitions of their topic in short runs. This type performs no I/O.
+/// Chooses the partitions of records for topics that have their own partition counts. This type performs no I/O.
 ///
-/// Workers compete for tasks and run them in any order, so tasks do not need to be partitioned by key. Partitioning by
-/// key would send the tasks of one transaction to nearly as many partitions. Each partition costs a request, a write on
-/// the broker and a transaction marker. Round-robin assignment also balances the workers better than keys do.
+/// Workers compete for tasks and run them in any order, so tasks are distributed round-robin instead of by key. Each
+/// partition of a transaction costs a request, a write on the broker and a transaction marker. At a high rate, tasks
+/// therefore go to one partition in short runs. At a low rate they are distributed singly, which matters for workers
+/// with few slots.
+///
+/// Records for external topics are partitioned by key, as Kafka's Java client does.
 package struct StickyPartitioner: Sendable {
-    /// The number of consecutive tasks of a transaction that go to one partition. It does not exceed a worker's default
-    /// concurrency, so tasks that start together can run concurrently.
+    /// The number of consecutive tasks of a transaction that go to one partition at a high rate.
     package static let runLength = 8
 
-    private let topic: String
-    /// The common prefix of the topics of named pools.
-    private let poolPrefix: String
-    private var rotation: PartitionRotation
+    /// The rotation of each task topic.
+    private var rotations: [String: PartitionRotation] = [:]
+    /// The partition count that is in use for each task topic and external topic.
+    private(set) var counts: [String: Int32]
+    private let minimumCount: Int32
+    private let singlesPerSecond: Int
+    /// The start of the current second, and the number of tasks since then.
+    private var window: (start: ContinuousClock.Instant, count: Int)?
 
-    /// Creates a partitioner for a task topic.
+    /// Creates a partitioner. Records for other topics keep their partitions.
     ///
     /// - Parameters:
-    ///   - topic: The task topic. Records for `<topic>.<pool>` are distributed too. Other records keep their
-    ///     partitions.
-    ///   - partitionCount: The topic's partition count.
-    package init(topic: String, partitionCount: Int32) {
-        self.topic = topic
-        poolPrefix = "\(topic)."
-        rotation = PartitionRotation(count: partitionCount)
+    ///   - taskTopics: The task topics.
+    ///   - partitionCount: The number of partitions that every task topic has at least.
+    ///   - externalTopics: The partition count of each external topic.
+    ///   - singlesPerSecond: The number of tasks in each second that are distributed singly.
+    package init(
+        taskTopics: Set<String>, partitionCount: Int32, externalTopics: [String: Int32] = [:],
+        singlesPerSecond: Int = 128
+    ) {
+        (counts, minimumCount, self.singlesPerSecond) = (externalTopics, partitionCount, singlesPerSecond)
+        for topic in taskTopics { (rotations[topic], counts[topic]) = (PartitionRotation(count: partitionCount), partitionCount) }
     }
 
-    /// Chooses the partitions of a transaction's tasks.
-    package mutating func place(_ records: inout [ProducerRecord]) {
-        var placed = 0
-        for index in records.indices where isTask(records[index]) {
+    /// Starts using partitions that were added to a topic.
+    package mutating func setPartitionCount(_ count: Int32, of topic: String) {
+        guard counts[topic] != nil, count > 0 else { return }
+        counts[topic] = count
+        if let rotation = rotations[topic] { rotations[topic] = PartitionRotation(count: count, first: rotation.current) }
+    }
+
+    /// Stops using the added partitions of task topics, because a new producer may not know them yet.
+    mutating func resetTaskTopics() { for topic in rotations.keys { setPartitionCount(minimumCount, of: topic) } }
+
+    /// Chooses the partitions of a transaction's records.
+    package mutating func place(_ records: inout [ProducerRecord], at now: ContinuousClock.Instant) {
+        var second = window.flatMap { now < $0.start + .seconds(1) ? $0 : nil } ?? (start: now, count: 0)
+        var runs: [String: Int] = [:]
+        for index in records.indices {
+            let topic = records[index].topic
+            guard let count = counts[topic] else { continue }
+            guard let rotation = rotations[topic] else {
+                records[index].partition = partition(forKey: records[index].key ?? [], count: count)
+                continue
+            }
             records[index].partition = rotation.current
-            placed += 1
-            if placed.isMultiple(of: StickyPartitioner.runLength) { rotation.advance() }
+            second.count += 1
+            runs[topic, default: 0] += 1
+            if second.count <= singlesPerSecond || runs[topic] == StickyPartitioner.runLength {
+                rotations[topic]?.advance()
+                runs[topic] = nil
+            }
         }
-        if !placed.isMultiple(of: StickyPartitioner.runLength) { rotation.advance() }
-    }
-
-    private func isTask(_ record: ProducerRecord) -> Bool {
-        record.topic == topic || record.topic.hasPrefix(poolPrefix)
+        for topic in runs.keys { rotations[topic]?.advance() }
+        window = second
     }
 }

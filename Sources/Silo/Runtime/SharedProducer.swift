@@ -64,7 +64,7 @@ package actor SharedProducer: SiloActor {
     ///
     /// - Parameters:
     ///   - linger: The maximum time that a transaction waits for a batch that is being prepared.
-    ///   - spread: Chooses the partitions of task records. If it is `nil`, they are partitioned by key.
+    ///   - spread: Chooses the partitions of tasks and of records for external topics. If it is `nil`, they are partitioned by key.
     ///   - didCommit: Called for each committed transaction.
     ///   - makeProducer: Creates a producer with the silo's transactional id.
     package init(
@@ -105,6 +105,21 @@ package actor SharedProducer: SiloActor {
     /// it.
     package func onForbidden(_ body: @escaping @Sendable (EventLogError) -> Void) {
         onForbidden = body
+    }
+
+    /// Starts using partitions that were added to task topics and external topics, until the task is cancelled.
+    ///
+    /// - Parameter describe: Looks up topics without using the producer, so that it never delays a commit.
+    func followPartitionCounts(_ describe: @Sendable ([String]) async throws -> [String: TopicDescription]) async {
+        while let topics = spread?.counts.keys.sorted(), (try? await clocks.sleep(.seconds(2))) != nil {
+            // A failed lookup is repeated in the next round.
+            for (topic, found) in (try? await describe(topics)) ?? [:] {
+                guard found.partitionCount != spread?.counts[topic], case .open(let producer, _) = phase else { continue }
+                let known = epoch
+                guard let count = await producer.refreshPartitionCount(of: topic), epoch == known else { continue }
+                spread?.setPartitionCount(count, of: topic)
+            }
+        }
     }
 
     /// Commits queued batches until ``end()`` is called. It ignores cancellation, so that started work is finished.
@@ -210,6 +225,7 @@ package actor SharedProducer: SiloActor {
         }
         if case .success(let producer) = outcome {
             epoch += 1
+            spread?.resetTaskTopics()
             phase = .open(producer, since: clocks.monotonic())
         } else {
             phase = .closed
@@ -272,7 +288,7 @@ package actor SharedProducer: SiloActor {
     /// Commits one transaction, and completes its batches if it succeeds.
     private func attempt(_ commits: [QueuedCommit], _ producer: any TransactionSink) async -> EventLogError? {
         var transaction = TransactionBatch.merged(commits.map(\.batch))
-        spread?.place(&transaction.records)
+        spread?.place(&transaction.records, at: clocks.monotonic())
         do throws(EventLogError) {
             try await producer.commit(transaction)
         } catch {

@@ -38,6 +38,8 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
     private var failure: OrchestraError?
     /// The time for which the changelogs keep tombstones.
     private var tombstoneRetention = Topics.tombstoneRetention
+    /// The partition counts of the external topics that the application publishes to, as of the start.
+    private var externalTopics: [String: Int32] = [:]
 
     /// Creates a silo that connects to Kafka.
     ///
@@ -203,14 +205,15 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
         let isEstablished = try await monitor?.requireIntact() == configuration.partitionCount
         let missing = specifications.filter { counts[$0.name] == nil }
         if !missing.isEmpty {
-            try await create(missing, log)
+            try await log.createMissing(missing, names: names)
             counts = try await log.partitionCounts(of: topics)
         }
         // Partitions that were added later do no harm in topics that grains do not consume.
-        for (topic, count) in counts where isEstablished && !catalog.inputTopics.contains(topic) {
+        for (topic, count) in counts where !catalog.inputTopics.contains(topic) && (isEstablished || AgentPool.isTaskTopic(topic)) {
             counts[topic] = min(count, configuration.partitionCount)
         }
         try Topics.check(counts, topics: topics, partitionCount: configuration.partitionCount, names: names)
+        externalTopics = try await log.prepareExternalTopics(configuration, streams: catalog.streamTopics)
         let settings = try await changelogSettings(log)
         tombstoneRetention = try Topics.tombstoneRetention(in: settings)
         let replication = try await log.replication()
@@ -220,25 +223,6 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
         try await Silo.registerSchemas(catalog, codec)
         try await monitor?.recordStart(partitionCount: configuration.partitionCount)
         logger.info("Topics and schemas are ready", metadata: ["topics": "\(topics.count)"])
-    }
-
-    private func create(_ missing: [TopicSpecification], _ log: any SiloLog) async throws {
-        do throws(EventLogError) {
-            try await log.create(missing)
-        } catch {
-            guard error.isForbidden else { throw error }
-            let names = configuration.kafka.names
-            let topics = missing.map { topic in
-                let policy = topic.configuration["cleanup.policy"].map { ", cleanup.policy=\($0)" } ?? ""
-                return "\(names.kafkaName(of: topic.name)) (\(topic.partitions) partitions\(policy))"
-            }
-            throw OrchestraError(
-                .badConfiguration,
-                "These topics are missing or not visible to this Kafka user, who may not create them: "
-                    + topics.joined(separator: ", ") + ".",
-                nextStep: "Create them and grant this user Describe, Read and Write on them, or grant it Create.",
-                cause: error)
-        }
     }
 
     @concurrent private nonisolated func checkOwner(_ log: any SiloLog) async throws {
@@ -288,10 +272,10 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
 
     private func makeSharedProducer(_ log: any SiloLog, _ groupOffsets: GroupOffsets) -> SharedProducer {
         let id = configuration.transactionalID
-        // If a grain consumes the task topic, tasks must stay partitioned by key.
-        let spread =
-            catalog.inputTopics.contains(Topics.agentTasks)
-            ? nil : StickyPartitioner(topic: Topics.agentTasks, partitionCount: configuration.partitionCount)
+        // If a grain consumes a task topic, its tasks must stay partitioned by key.
+        let spread = StickyPartitioner(
+            taskTopics: catalog.streamTopics.filter(AgentPool.isTaskTopic).subtracting(catalog.inputTopics),
+            partitionCount: configuration.partitionCount, externalTopics: externalTopics)
         return SharedProducer(
             logger: logger, on: executor, clocks: configuration.clocks, linger: configuration.commitLinger,
             spread: spread,
@@ -387,6 +371,9 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
             group.addTask(priority: .high) { await heartbeats.run() }
             group.addTask { await groupOffsets.run() }
             group.addTask { await self.reportReadiness() }
+            if let kafka = log as? KafkaSiloLog {
+                group.addTask { await sharedProducer.followPartitionCounts { try await kafka.describe($0) } }
+            }
             if let monitor {
                 group.addTask { await self.guardPartitions(partitions, with: monitor) }
             }

@@ -11,10 +11,13 @@ package protocol TransactionSink: Sendable {
     /// the silo's executor.
     func announce(isBusy: Bool)
     func commit(_ batch: TransactionBatch) async throws(EventLogError)
+    /// Returns the current number of partitions of a topic that the producer can write to, if it is known.
+    func refreshPartitionCount(of topic: String) async -> Int32?
     func close() async
 }
 
 extension TransactionSink {
+    package func refreshPartitionCount(of topic: String) async -> Int32? { nil }
     package func announce(isBusy: Bool) {}
 }
 

@@ -8,7 +8,7 @@ extension WorkflowGrain {
     private static let rememberedApprovalNames = 256
 
     private var pendingApprovals: [PendingStep] {
-        state.execution.pendingSteps.filter { $0.kind == .approval }
+        pendingSteps.filter { $0.kind == .approval }
     }
 
     /// Returns the workflow's pending approval requests.
@@ -68,7 +68,7 @@ extension WorkflowGrain {
                 .conflict, "The workflow \"\(key)\" ended without requesting the approval \"\(find.step)\"\(reason)")
         }
         guard find.waits == false else { throw QueryNotReady() }
-        let names = state.execution.pendingSteps.prefix(20).map { "\"\($0.name)\"" }.joined(separator: ", ")
+        let names = pendingSteps.prefix(20).map { "\"\($0.name)\"" }.joined(separator: ", ")
         throw OrchestraError(
             .notFound,
             "The workflow \"\(key)\" has not requested the approval \"\(find.step)\"."

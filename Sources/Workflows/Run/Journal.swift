@@ -30,6 +30,8 @@ package enum HistoryEvent: Sendable {
     case completion(StepCompletion)
     /// The workflow was cancelled at this time, in milliseconds since 1970.
     case cancellation(at: Int64)
+    /// A signal interrupted the pending steps at this time, in milliseconds since 1970. The workflow continues.
+    case interruption(at: Int64)
 
     var completion: StepCompletion? { if case .completion(let completion) = self { completion } else { nil } }
 
@@ -37,7 +39,7 @@ package enum HistoryEvent: Sendable {
     var time: Timestamp {
         switch self {
         case .completion(let completion): Timestamp(millisecondsSinceEpoch: completion.at)
-        case .cancellation(let at): Timestamp(millisecondsSinceEpoch: at)
+        case .cancellation(let at), .interruption(let at): Timestamp(millisecondsSinceEpoch: at)
         }
     }
 }
@@ -45,7 +47,7 @@ package enum HistoryEvent: Sendable {
 /// An entry is stored as a JSON object with one member that names its case.
 extension JournalEntry: Codable {
     private enum CodingKeys: CodingKey {
-        case input, seed, step, completion, cancelledAt, signal, inherited, decisions
+        case input, seed, step, completion, cancelledAt, interruptedAt, signal, inherited, decisions
     }
 
     package init(from decoder: any Decoder) throws {
@@ -56,6 +58,8 @@ extension JournalEntry: Codable {
             self = .event(.completion(try values.decode(StepCompletion.self, forKey: .completion)))
         } else if values.contains(.cancelledAt) {
             self = .event(.cancellation(at: try values.decode(Int64.self, forKey: .cancelledAt)))
+        } else if values.contains(.interruptedAt) {
+            self = .event(.interruption(at: try values.decode(Int64.self, forKey: .interruptedAt)))
         } else if values.contains(.signal) {
             self = .signalReceived(try values.decode(DeliverSignal.self, forKey: .signal))
         } else if values.contains(.inherited) {
@@ -78,6 +82,7 @@ extension JournalEntry: Codable {
         case .stepRequested(let step): try values.encode(step, forKey: .step)
         case .event(.completion(let completion)): try values.encode(completion, forKey: .completion)
         case .event(.cancellation(let at)): try values.encode(at, forKey: .cancelledAt)
+        case .event(.interruption(let at)): try values.encode(at, forKey: .interruptedAt)
         case .signalReceived(let signal): try values.encode(signal, forKey: .signal)
         case .resultInherited(let result): try values.encode(result, forKey: .inherited)
         case .decisionsInherited(let decisions): try values.encode(decisions, forKey: .decisions)

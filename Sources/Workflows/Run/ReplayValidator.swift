@@ -20,6 +20,9 @@ struct ReplayValidator {
     /// Whether the function is only repeating what the journal already has.
     var isReplaying: Bool { eventCount < settledEvents }
 
+    /// Whether the execution has just begun, so that the function may request any step.
+    var hasEmptyJournal: Bool { eventCount == 0 && settledEvents == 0 && recorded.isEmpty }
+
     mutating func didDeliverEvent() { eventCount += 1 }
 
     /// Releases the journaled steps.

@@ -25,7 +25,15 @@ struct RunProgress: Sendable {
     var state: RunState
     /// Whether a busy function has a thread.
     var hasThread: Bool
+    var metadata: RunMetadata
+}
+
+/// The values that a function sets without a step. A value is `nil` until the function sets it.
+struct RunMetadata: Sendable {
     var customStatus: String?
+    var queryValues: [String: String]?
+    var priority: Scheduling.Priority?
+    var fairnessKey: String?
 }
 
 /// Passes history events from turns to a workflow's function, and new steps back.
@@ -57,7 +65,7 @@ final class RunMailbox: Sendable {
         var runState = RunState.waiting
         var lastStep = ""
         var lastEventAt = ContinuousClock.now
-        var customStatus: String?
+        var metadata = RunMetadata()
     }
 
     private let state = Mutex(State())
@@ -120,7 +128,7 @@ final class RunMailbox: Sendable {
             var progress = RunProgress(
                 commands: commands, hasMore: !state.commands.isEmpty,
                 state: state.isLate ? .busy(step: isBlocked ? state.lastStep : nil) : state.runState,
-                hasThread: state.hasThread, customStatus: state.customStatus)
+                hasThread: state.hasThread, metadata: state.metadata)
             if !progress.hasMore { swap(&progress.cancelled, &state.cancelled) }
             return progress
         }
@@ -151,7 +159,7 @@ final class RunMailbox: Sendable {
         state.withLock { ($0.isTransferring, $0.lastEventAt) = (isTransferring, .now) }
     }
 
-    func setCustomStatus(_ text: String) { state.withLock { $0.customStatus = text } }
+    func updateMetadata(_ change: (inout RunMetadata) -> Void) { state.withLock { change(&$0.metadata) } }
 
     func end(with result: Result<Payload, OrchestraError>) { state.withLock { $0.runState = .ended(result) } }
 

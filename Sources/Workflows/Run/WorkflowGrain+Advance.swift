@@ -50,7 +50,7 @@ extension WorkflowGrain {
         guard let run = try await currentRun(delivering: events, &turn) else { return try scheduleCheck(&turn) }
         for _ in 0..<WorkflowGrain.roundsPerTurn {
             let progress = await run.settle(limit: WorkflowGrain.stepsPerTurn, bytes: WorkflowGrain.bytesPerTurn)
-            if let status = progress.customStatus { state.execution.customStatus = status.truncated(toBytes: 1_000) }
+            apply(progress.metadata, &turn)
             var (results, size, hasMore): ([HistoryEvent], Int, Bool) = ([], 0, progress.hasMore)
             for (index, command) in progress.commands.enumerated() {
                 guard !isFull(turn, with: size) else {
@@ -96,6 +96,14 @@ extension WorkflowGrain {
         try scheduleCheck(&turn)
     }
 
+    private mutating func apply(_ metadata: RunMetadata, _ turn: inout Turn) {
+        if let status = metadata.customStatus { state.execution.customStatus = status.truncated(toBytes: 1_000) }
+        state.queryValues = metadata.queryValues ?? state.queryValues
+        state.priority = metadata.priority?.rawValue ?? state.priority
+        state.fairnessKey = metadata.fairnessKey ?? state.fairnessKey
+        turn.childScheduling = (state.priority, state.fairnessKey)
+    }
+
     /// Returns whether the turn has used so much of its size or time limit that further work must wait for the next
     /// turn.
     ///
@@ -128,10 +136,10 @@ extension WorkflowGrain {
             if let caller = event.completion?.caller { try adopt(caller: caller, &turn) }
         }
         state.execution.eventCount += Int32(events.count)
-        let completions = recorded.compactMap(\.completion)
-        traceSteps(completions, turn)
-        let steps = Set(completions.map(\.step))
-        state.execution.pendingSteps.removeAll { steps.contains($0.name) }
+        for completion in recorded.lazy.compactMap(\.completion) {
+            guard let step = pendingSteps.remove(named: completion.step) else { continue }
+            trace(step, error: completion.failure?.code, turn)
+        }
         return recorded
     }
 

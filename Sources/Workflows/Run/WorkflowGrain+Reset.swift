@@ -28,6 +28,8 @@ extension WorkflowGrain {
         state.earlierApprovals = state.approvals
         let signals = WorkflowGrain.receivedSignals(in: entries, except: Set(known.map(\.step)))
         try abandonSteps("The parent workflow was reset.", &turn)
+        try releasePermit(&turn)
+        state.queryValues = [:]
         if state.status != .running { (function.parent, state.finishedAt, state.output) = (nil, nil, nil) }
         turn.cancelReminder(WorkflowGrain.retentionReminder)
         if state.status == .running { traceEnd(turn) }
@@ -69,6 +71,7 @@ extension WorkflowGrain {
         let function = state.execution
         if function.cancelledAt != nil { return try finish(.cancelled(reason: state.error), &turn) }
         try abandonSteps("The parent workflow continued as new.", &turn)
+        try releasePermit(&turn)
         traceEnd(turn)
         (state.startedAt, state.traceParent) = (turn.now, nil)
         (state.earlierApprovals, state.pastDecisions) = (state.approvals, nil)
@@ -134,6 +137,8 @@ extension WorkflowGrain {
         for (index, entry) in entries.enumerated() {
             if let request = entry.step { requests[request.name] = (request, index) }
             guard let completion = entry.completion, let (request, place) = requests[completion.step] else { continue }
+            // A permit belongs to one execution.
+            if request.kind == .admission { continue }
             // A step that failed at the same time is repeated, too.
             guard request.after < end || request.after == end && request.name != step && completion.failure == nil
             else {

@@ -11,11 +11,49 @@ extension WorkflowGrain {
     /// Completes a step that waits for the signal, or stores the signal for a later step.
     mutating func receive(_ signal: DeliverSignal, _ turn: inout Turn) async throws {
         try authorize(turn.identity, to: .change, turn.key)
-        var signal = signal
-        signal.caller = turn.identity.inherited.recorded
         guard state.status == .running else {
             throw OrchestraError(.conflict, "The workflow \"\(turn.key)\" has ended with status \(state.status).")
         }
+        let ifBusy = signal.ifBusy
+        let signal = try prepared(signal, turn)
+        // A conversation continues as new after each answer, and its first event is the next message.
+        let isAnswering = state.execution.eventCount > 0
+        let hasUnread = state.execution.unreadSignals.contains { $0.name == signal.signal }
+        if ifBusy == .reject, isAnswering || hasUnread {
+            throw OrchestraError(
+                .conflict, "The conversation \"\(turn.key)\" is still answering an earlier message.",
+                nextStep: "Send the message again after the answer, or let it queue or interrupt.")
+        }
+        if ifBusy == .interrupt, isAnswering, state.execution.cancelledAt == nil {
+            try storeUnread(signal, &turn)
+            try abandonSteps("A new message interrupted the conversation.", &turn)
+            return try await advance([.interruption(at: turn.now.millisecondsSinceEpoch)], &turn)
+        }
+        // A function that is behind may no longer be waiting for the signal, so the signal is stored until the function
+        // catches up.
+        var isBehind = isBehind
+        for step in pendingSteps where !isBehind && step.kind == .signal {
+            guard let request = try stepRequest(of: step, turn), request.target == signal.signal else { continue }
+            // Signals with the same name that arrived earlier come first.
+            guard !hasUnread else {
+                isBehind = true
+                break
+            }
+            try await advance(
+                [.completion(StepCompletion(signal, for: request, at: turn.now))], &turn, rejectsOversized: true)
+            return
+        }
+        try storeUnread(signal, &turn)
+        // The function may have caught up by now.
+        if isBehind, turn.now >= state.startedAt { try await advance([], &turn) }
+    }
+
+    /// Returns a signal as it is journaled, with the identity of its sender.
+    ///
+    /// - Throws: ``OrchestraError`` with `tooLarge` if the signal does not fit into the journal.
+    func prepared(_ original: DeliverSignal, _ turn: Turn) throws(OrchestraError) -> DeliverSignal {
+        var signal = original
+        (signal.caller, signal.ifBusy) = (turn.identity.inherited.recorded, nil)
         // The receiving step later journals the signal together with the step's name. The size is checked now, with a
         // reserve, because the sender would not learn of a later failure.
         let limit = turn.environment.limits.maximumRecordSize - WorkflowGrain.reservedSize
@@ -26,20 +64,12 @@ extension WorkflowGrain {
                 "The signal \"\(signal.signal.truncated(toBytes: 100))\" has \(size) bytes, and the limit is \(limit).",
                 nextStep: "Send a reference instead of the data.")
         }
-        // A function that is behind may no longer be waiting for the signal, so the signal is stored until the function
-        // catches up.
-        var isBehind = isBehind
-        for step in state.execution.pendingSteps where !isBehind && step.kind == .signal {
-            guard let request = try stepRequest(of: step, turn), request.target == signal.signal else { continue }
-            // Signals with the same name that arrived earlier come first.
-            guard !state.execution.unreadSignals.contains(where: { $0.name == signal.signal }) else {
-                isBehind = true
-                break
-            }
-            try await advance(
-                [.completion(StepCompletion(signal, for: request, at: turn.now))], &turn, rejectsOversized: true)
-            return
-        }
+        return signal
+    }
+
+    /// Stores a signal until a step waits for it.
+    mutating func storeUnread(_ signal: DeliverSignal, _ turn: inout Turn) throws {
+        let size = try MessageCoding.encode(signal).count
         guard state.execution.unreadSignals.count < 1_000 else {
             throw OrchestraError(
                 .overloaded, "The workflow \"\(turn.key)\" has 1,000 unread signals, which is the limit.",
@@ -56,14 +86,13 @@ extension WorkflowGrain {
         }
         let entry = try turn.record(.signalReceived(signal))
         state.execution.unreadSignals.append(UnreadSignal(name: signal.signal, entry: Int32(entry), size: Int32(size)))
-        // The function may have caught up by now.
-        if isBehind, turn.now >= state.startedAt { try await advance([], &turn) }
     }
 
     /// Returns the pending steps whose signals arrived while the function was behind. These steps must not time out.
     func signalledSteps(_ turn: Turn, limit: Int = .max) throws -> [(step: PendingStep, signal: UnreadSignal)] {
+        guard !state.execution.unreadSignals.isEmpty else { return [] }
         var (matches, signals): ([(PendingStep, UnreadSignal)], _) = ([], state.execution.unreadSignals)
-        for step in state.execution.pendingSteps where step.kind == .signal {
+        for step in pendingSteps where step.kind == .signal {
             guard !signals.isEmpty, matches.count < limit else { break }
             let name = try stepRequest(of: step, turn)?.target
             guard let index = signals.firstIndex(where: { $0.name == name }) else { continue }

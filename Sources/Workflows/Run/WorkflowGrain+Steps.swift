@@ -65,10 +65,12 @@ extension WorkflowGrain {
                 step: request.number)
             step.kind = .workflow
         case .approval: recordApprovalRequest(request)
+        case .admission: try requestPermit(request, &turn)
+        case .signalCheck: return try Payload(state.execution.unreadSignals.contains { $0.name == request.target })
         case .pause: state.execution.pauseReason = request.input
         case .command, .message, .query, .event, .entries, .timer, .signal, .workflow, .start, .continueAsNew: break
         }
-        state.execution.pendingSteps.append(step)
+        pendingSteps.append(step)
         return nil
     }
 
@@ -108,11 +110,13 @@ extension WorkflowGrain {
     ///
     /// - Parameter names: The names of the steps, or `nil` for all pending steps.
     mutating func abandonSteps(named names: Set<String>? = nil, _ reason: String, _ turn: inout Turn) throws {
-        for step in state.execution.pendingSteps where names?.contains(step.name) ?? true {
+        let abandoned =
+            names?.compactMap { pendingSteps.remove(named: $0) }.sorted { $0.number < $1.number }
+            ?? exchange(&pendingSteps, with: PendingSteps()).all
+        for step in abandoned {
             traceAbandoned(step, turn)
             if step.kind == .workflow { try cancelChild(step, reason, &turn) }
         }
-        state.execution.pendingSteps.removeAll { names?.contains($0.name) ?? true }
     }
 
     func cancelChild(_ step: PendingStep, _ reason: String, _ turn: inout Turn) throws {
@@ -122,10 +126,9 @@ extension WorkflowGrain {
 
     func stepRequest(of step: PendingStep, _ turn: Turn) throws -> StepRequest? { try entry(step.entry, turn)?.step }
 
-    func pendingStep(_ number: Int) -> PendingStep? { state.execution.pendingSteps.first { $0.number == number } }
+    func pendingStep(_ number: Int) -> PendingStep? { pendingSteps[number: number] }
 
     mutating func updateStep(_ number: Int32, _ body: (inout PendingStep) -> Void) {
-        guard let index = state.execution.pendingSteps.firstIndex(where: { $0.number == number }) else { return }
-        body(&state.execution.pendingSteps[index])
+        pendingSteps.update(Int(number), body)
     }
 }

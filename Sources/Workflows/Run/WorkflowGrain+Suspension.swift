@@ -49,7 +49,7 @@ extension WorkflowGrain {
 
     /// Retries a suspended function, or ends a pause under the caller's identity.
     mutating func resume(_ turn: inout Turn) async throws {
-        if let pause = state.execution.pause {
+        if let pause = storedState.execution.pause {
             var completion = StepCompletion(pause.name, at: turn.now, .success(.empty))
             completion.caller = turn.identity.inherited.recorded
             return try await advance([.completion(completion)], &turn, isCheck: true)

@@ -9,19 +9,24 @@ import OrchestraRecords
 extension WorkflowGrain {
     /// The longest delay between attempts during an outage, unless the model's server requests a longer delay.
     static let maximumOutageDelay = Duration.seconds(15)
+    /// The maximum total size of the checkpoints and progress messages of the pending steps, in bytes.
+    private static let maximumProgressBytes = 256 << 10
+    /// The maximum number of pending steps with which the leases of workers are stored.
+    private static let maximumLeases = 1_000
 
     /// Publishes the task for the next attempt of a step.
     func scheduleTask(_ request: StepRequest, _ step: PendingStep, _ turn: inout Turn) throws {
         let policy = request.retry ?? .default
         try turn.publish(
             AgentTask(
-                taskId: "\(turn.key)/\(step.number)\(runSuffix)", workflowId: turn.key, agent: request.target,
+                taskId: taskID(ofStep: Int(step.number), turn.key), workflowId: turn.key, agent: request.target,
                 input: request.input ?? "", createdAt: turn.now, deadline: step.dueAt,
                 traceParent: traceParent(ofStep: step.number, turn.key), attempts: step.attempts,
                 workflow: state.workflow, caller: state.caller == nil ? state.owner : try identity().encoded,
                 attemptsLeft: policy.attemptsLeft(afterFailures: Int(step.failures)),
                 countsOutages: policy.countsOutages,
-                nonRetryableErrors: policy.nonRetryableErrors.map(\.rawValue).sorted()),
+                nonRetryableErrors: policy.nonRetryableErrors.map(\.rawValue).sorted(), priority: state.priority,
+                fairnessKey: state.fairnessKey, crashes: step.crashes),
             to: .agentTasks(for: turn.workflows.agents[request.target]?.pool ?? .default), key: turn.key)
     }
 
@@ -35,6 +40,9 @@ extension WorkflowGrain {
             outcome = .success(Payload(text: result.output, isJSON: step.kind == .activity))
         } else if let requested = result.retryAfterMilliseconds {
             return try scheduleRetry(of: step, after: result, reason, atLeast: .milliseconds(requested), &turn)
+        } else if result.attempts <= step.attempts {
+            // This attempt was already replaced, because its worker appeared to have crashed.
+            return
         } else {
             let code: OrchestraError.Code = step.kind == .activity ? .activityFailed : .agentFailed
             outcome = .failure(OrchestraError(code, reason, causeCode: result.errorCode))
@@ -50,20 +58,57 @@ extension WorkflowGrain {
         // A result can be delivered twice. A result from an earlier attempt must not cause another retry.
         guard result.attempts > step.attempts else { return }
         let failures = step.failures + (result.countsAsAttempt ? 1 : 0)
+        let isCrash = result.errorCode == OrchestraError.Code.workerCrashed.rawValue
         let backoff =
-            result.countsAsAttempt
+            isCrash
+            ? .zero
+            : result.countsAsAttempt
             ? (try stepRequest(of: step, turn)?.retry ?? .default).delay(afterFailures: Int(failures))
             : min(.seconds(Int64(result.attempts)), WorkflowGrain.maximumOutageDelay)
         // The requested delay comes from a worker, so it is capped to keep the instant from overflowing.
         let retryAt = turn.now.advanced(by: max(backoff, min(requested, .days(1))))
         // Thousands of steps can wait for the same model, and all their errors must fit into the state.
-        let room = min(1_000, turn.environment.limits.maximumStateSize / 8 / state.execution.pendingSteps.count)
+        let room = min(1_000, turn.environment.limits.maximumStateSize / 8 / pendingSteps.count)
         updateStep(step.number) { step in
             (step.attempts, step.failures, step.retryAt) = (result.attempts, failures, retryAt)
+            if isCrash { step.crashes += 1 }
             step.lastFailure = reason.truncated(toBytes: room)
         }
         try scheduleCheck(&turn)
     }
+
+    /// Records which worker runs an attempt, unless another worker has started it.
+    mutating func grant(_ claim: ClaimTask, _ turn: Turn) throws -> ClaimTask.Reply {
+        guard let step = step(ofTask: claim.task, turn.key).flatMap(pendingStep), step.attempts <= claim.attempts else {
+            return .notNeeded
+        }
+        if let lease = step.lease, lease != claim.lease { return .held(lease: lease) }
+        // Leases must fit into the state. Without one, a crash is only detected if the silo remembers the start.
+        if pendingSteps.count <= WorkflowGrain.maximumLeases { updateStep(step.number) { $0.lease = claim.lease } }
+        return .granted(input: claim.needsInput ? try stepRequest(of: step, turn)?.input ?? "" : nil)
+    }
+
+    /// Stores an activity's progress. A report from an attempt that was replaced or cancelled is ignored.
+    mutating func store(_ report: ReportProgress, _ key: String) throws(OrchestraError) {
+        guard let step = step(ofTask: report.task, key).flatMap(pendingStep), step.attempts == report.attempts else {
+            return
+        }
+        updateStep(step.number) { step in
+            // An activity that makes progress between crashes is not a poison task.
+            if let checkpoint = report.checkpoint, checkpoint != step.checkpoint { step.crashes = 0 }
+            (step.progress, step.checkpoint) = (report.message ?? step.progress, report.checkpoint ?? step.checkpoint)
+        }
+        let size = pendingSteps.reduce(0) { $0 + ($1.checkpoint?.utf8.count ?? 0) + ($1.progress?.utf8.count ?? 0) }
+        guard size <= WorkflowGrain.maximumProgressBytes else {
+            throw OrchestraError(
+                .tooLarge,
+                "The workflow's checkpoints would have \(size) bytes, and the limit is "
+                    + "\(WorkflowGrain.maximumProgressBytes).",
+                nextStep: "Store a position, such as an index, instead of the data.")
+        }
+    }
+
+    func taskID(ofStep number: Int, _ key: String) -> String { "\(key)/\(number)\(runSuffix)" }
 
     /// Makes task ids differ between runs that use the same workflow id, so that they can serve as idempotency keys.
     private var runSuffix: String { state.runId.isEmpty ? "" : "@\(state.runId)" }
@@ -81,7 +126,11 @@ extension WorkflowGrain {
     /// state is needed.
     func awaits(_ query: AwaitsTask, _ key: String) -> Bool {
         guard !state.workflow.isEmpty else { return true }
-        guard let number = step(ofTask: query.task, key) else { return false }
+        guard let number = step(ofTask: query.task, key) else {
+            // A signal may be starting a new run with this id. The step numbers of such a run continue.
+            let number = query.task.split(separator: "/").last.flatMap { Int($0.prefix { $0 != "@" }) }
+            return state.status != .running && number ?? -1 >= state.execution.stepCount
+        }
         return number >= state.execution.stepCount || pendingStep(number).map { $0.attempts <= query.attempts } == true
     }
 }

@@ -15,11 +15,11 @@ extension WorkflowGrain {
     /// Sets the reminder to the earliest time at which something is due.
     func scheduleCheck(_ turn: inout Turn) throws {
         guard state.status == .running else { return }
-        var next = state.execution.checkAt
         let signalled = isBehind ? Set(try signalledSteps(turn).map(\.step.number)) : []
-        for step in state.execution.pendingSteps where !signalled.contains(step.number) {
-            next = min(next ?? step.nextCheck, step.nextCheck)
-        }
+        let nextStep =
+            signalled.isEmpty
+            ? pendingSteps.nextCheck : pendingSteps.filter { !signalled.contains($0.number) }.map(\.nextCheck).min()
+        var next = [state.execution.checkAt, nextStep].compactMap(\.self).min()
         if let end = state.execution.cancelledAt?.advanced(by: WorkflowGrain.gracePeriod) {
             next = min(next ?? end, end)
         }
@@ -46,7 +46,7 @@ extension WorkflowGrain {
         // A step whose signal has already arrived must not time out.
         if !signalled.isEmpty, !isBehind { state.execution.checkAt = turn.now }
         // After an outage many steps can be due. The function receives their timeouts in the order of their deadlines.
-        let due = execution.pendingSteps.filter { $0.nextCheck <= turn.now && !signalled.contains($0.number) }
+        let due = pendingSteps.filter { $0.nextCheck <= turn.now && !signalled.contains($0.number) }
             .sorted { ($0.dueAt, $0.number) < ($1.dueAt, $1.number) }
         var events: [HistoryEvent] = []
         for step in due where events.count < WorkflowGrain.expiriesPerTurn {
@@ -56,7 +56,7 @@ extension WorkflowGrain {
             } else {
                 // The remaining retries are still due in the next turn.
                 guard !isFull(turn, with: 0) else { break }
-                updateStep(step.number) { $0.retryAt = nil }
+                updateStep(step.number) { ($0.retryAt, $0.lease) = (nil, nil) }
                 if let request = try stepRequest(of: step, turn) { try scheduleTask(request, step, &turn) }
             }
         }
@@ -95,7 +95,7 @@ extension WorkflowGrain {
                     "The step \"\(step.name)\" timed out waiting for \(step.kind) \"\(target)\". \(detail)"))
         case .workflow:
             try cancelChild(step, "The parent workflow's step timed out.", &turn)
-        case .command, .message, .query, .event, .entries, .signal, .start, .pause, .continueAsNew: break
+        case .command, .message, .query, .event, .entries, .signal, .start, .pause, .continueAsNew, .admission, .signalCheck: break
         }
         return .failure(OrchestraError(.stepTimedOut, "The step \"\(step.name)\" timed out."))
     }
@@ -142,9 +142,4 @@ extension WorkflowGrain {
         }
         return nil
     }
-}
-
-extension PendingStep {
-    /// The time of the step's next retry or of its deadline, whichever comes first.
-    fileprivate var nextCheck: Timestamp { min(dueAt, retryAt ?? dueAt) }
 }

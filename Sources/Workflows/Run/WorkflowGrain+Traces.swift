@@ -20,21 +20,13 @@ extension WorkflowGrain {
         parentSpan?.child(named: "\(key)/\(number)").header ?? state.traceParent
     }
 
-    /// Records the spans of completed steps. A retried turn records them again with the same ids.
-    func traceSteps(_ completion: [StepCompletion], _ turn: Turn) {
-        guard turn.workflows.spans != nil else { return }
-        let errors = Dictionary(completion.map { ($0.step, $0.failure?.code) }) { first, _ in first }
-        for step in state.execution.pendingSteps {
-            if let error = errors[step.name] { trace(step, error: error, turn) }
-        }
-    }
-
     /// Records the span of an abandoned step, which is the parent of any work that was done for the step.
     func traceAbandoned(_ step: PendingStep, _ turn: Turn) {
         trace(step, error: "cancelled", turn)
     }
 
-    private func trace(_ step: PendingStep, error: String?, _ turn: Turn) {
+    /// Records the span of a step that has ended. A retried turn records it again with the same id.
+    func trace(_ step: PendingStep, error: String?, _ turn: Turn) {
         guard let sink = turn.workflows.spans, let parentSpan,
             let request = try? stepRequest(of: step, turn)
         else { return }

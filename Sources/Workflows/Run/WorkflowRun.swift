@@ -35,8 +35,9 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     private var body: WorkflowFunction.Body?
     private var task: Task<Void, Never>?
     private var jobs: Deque<UnownedJob> = []
-    private var validator: ReplayValidator
+    private(set) var validator: ReplayValidator
     private var quota = StepQuota()
+    private var queryValues = QueryValues()
     private var waiters: [String: Waiter] = [:]
     /// The steps that the function has requested, and those that it has cancelled, since the last event.
     private var commands: [StepCommand] = []
@@ -215,6 +216,9 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
             // The Swift task is not cancelled, so that a `catch` block can run steps to compensate.
             cancelled += waiters.keys
             failPendingSteps(with: CancellationError())
+        case .interruption:
+            cancelled += waiters.keys
+            failPendingSteps(with: StepInterrupted())
         }
     }
 
@@ -237,7 +241,19 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     /// Whether the function's log messages are dropped.
     var isSilent: Bool { validator.isReplaying || isStopped }
 
-    func setCustomStatus(_ text: String) { if isCurrent, !isStopped { mailbox.setCustomStatus(text) } }
+    func updateMetadata(_ change: (inout RunMetadata) -> Void) {
+        if isCurrent, !isStopped { mailbox.updateMetadata(change) }
+    }
+
+    /// Stores a value that callers can query.
+    ///
+    /// - Throws: ``OrchestraError`` with `tooLarge` if the values would exceed their limit.
+    func setQueryValue(_ json: String, for name: String) throws(OrchestraError) {
+        guard isCurrent else { return }
+        try queryValues.set(json, for: name)
+        // The state already has the values of the replayed part, and callers must not see older ones.
+        if !validator.isReplaying { updateMetadata { $0.queryValues = queryValues.values } }
+    }
 
     /// Moves a value to or from the blob store.
     ///
@@ -317,3 +333,6 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
 struct RunEvicted: Error, CustomStringConvertible {
     var description: String { "This run of the workflow was evicted from memory. It continues by replay." }
 }
+
+/// The error that the pending steps of a conversation throw when a new message interrupts it.
+package struct StepInterrupted: Error {}

@@ -283,10 +283,10 @@ struct AgentWorkerTests {
                 try await eventually("one task runs") { held.begun == 1 }
                 await cluster.stop()
                 held.release()
-                try await eventually("more have run") { held.begun >= PoolMember.maximumUnwritten }
+                try await eventually("more have run") { held.begun >= TaskBoard.maximumUnwritten }
                 // Allow time for an extra task to start, which must not happen.
                 try await Task.sleep(for: .milliseconds(200))
-                #expect(held.begun == PoolMember.maximumUnwritten)
+                #expect(held.begun == TaskBoard.maximumUnwritten)
                 try await cluster.startAgain()
                 _ = try await cluster.results(12, timeout: .seconds(90))
             }

@@ -41,7 +41,7 @@ struct TaskBoardTests {
     @Test("reading pauses only when every agent's queue is full")
     func queues() {
         let limits = TaskBoard.Limits(window: 100, waitingRecords: 2, waitingBytes: 1 << 20)
-        var board = TaskBoard(limits: limits, agents: ["slow", "quick"])
+        var board = TaskBoard(limits: limits, agents: ["slow": 8, "quick": 8])
         board.assign([Self.place])
         for offset: Int64 in 0..<10 { board.add(record(offset), task: task("slow")) }
         let first = board.pausing()

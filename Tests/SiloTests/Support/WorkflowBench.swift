@@ -85,7 +85,7 @@ final class WorkflowBench: Sendable {
         let state = try #require(try EncodedState(record))
         return try #require(
             try bench.runtime.context.catalog.kinds[WorkflowGrain.type]?.decode(state) as? WorkflowGrain
-        ).state
+        ).storedState
     }
 
     struct Summary {

@@ -1,0 +1,26 @@
+import OrchestraMembershipNetwork
+
+/// Reports whether a worker's process is alive, according to gossip.
+///
+/// Thousands of tasks can ask about the same worker, so the member list is cached briefly.
+actor WorkerLiveness {
+    private static let cacheLifetime = Duration.milliseconds(250)
+
+    private let membership: MembershipService
+    private var members: [String: ClusterMembers.Member] = [:]
+    private var expiry = ContinuousClock.now
+
+    init(_ membership: MembershipService) { self.membership = membership }
+
+    /// Returns whether the process is alive, or `nil` if this node has not heard of it.
+    func isAlive(_ worker: String, generation: Int64) async -> Bool? {
+        if expiry <= .now {
+            expiry = .now + WorkerLiveness.cacheLifetime
+            if let current = try? await membership.members().members {
+                members = Dictionary(current.map { ($0.id, $0) }) { $0.generation > $1.generation ? $0 : $1 }
+            }
+        }
+        guard let member = members[worker], member.generation >= generation else { return nil }
+        return member.generation == generation && ["alive", "suspect"].contains(member.status)
+    }
+}

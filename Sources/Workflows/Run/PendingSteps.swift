@@ -1,0 +1,76 @@
+import OrchestraCore
+import OrchestraRecords
+
+/// The pending steps of a workflow, in the order of their numbers.
+///
+/// Each turn works on a copy of its grain. With a plain array, every result of a fan-out would copy and scan all other
+/// steps, and the total cost would be quadratic. The steps are therefore stored in chunks, and a change copies only one.
+struct PendingSteps: Sendable, Sequence {
+    private struct Chunk {
+        var steps: [PendingStep] = []
+        var names: Set<String> = []
+        /// The earliest retry or deadline among the steps.
+        var nextCheck: Timestamp?
+
+        mutating func refresh() { nextCheck = steps.lazy.map(\.nextCheck).min() }
+    }
+
+    private static let chunkSize = 128
+
+    /// The chunks, none of which is empty.
+    private var chunks: [Chunk] = []
+
+    init(_ steps: [PendingStep] = []) { for step in steps { append(step) } }
+
+    var count: Int { chunks.reduce(0) { $0 + $1.steps.count } }
+
+    /// The time of the earliest retry or deadline.
+    var nextCheck: Timestamp? { chunks.lazy.compactMap(\.nextCheck).min() }
+
+    /// All steps as one array.
+    var all: [PendingStep] { chunks.count == 1 ? chunks[0].steps : chunks.flatMap(\.steps) }
+
+    func makeIterator() -> IndexingIterator<[PendingStep]> { all.makeIterator() }
+
+    /// Adds a step whose number is higher than those of all other steps.
+    mutating func append(_ step: PendingStep) {
+        if chunks.last?.steps.count ?? .max >= PendingSteps.chunkSize { chunks.append(Chunk()) }
+        let last = chunks.count - 1
+        chunks[last].steps.append(step)
+        chunks[last].names.insert(step.name)
+        chunks[last].nextCheck = Swift.min(chunks[last].nextCheck ?? step.nextCheck, step.nextCheck)
+    }
+
+    subscript(number number: Int) -> PendingStep? { position(of: number).map { chunks[$0.chunk].steps[$0.index] } }
+
+    /// Changes a step, if it is pending. The closure must not change the step's name or number.
+    mutating func update(_ number: Int, _ change: (inout PendingStep) -> Void) {
+        guard let (chunk, index) = position(of: number) else { return }
+        change(&chunks[chunk].steps[index])
+        chunks[chunk].refresh()
+    }
+
+    /// Removes and returns a step, or returns `nil` if it is not pending.
+    mutating func remove(named name: String) -> PendingStep? {
+        guard let chunk = chunks.firstIndex(where: { $0.names.contains(name) }),
+            let index = chunks[chunk].steps.firstIndex(where: { $0.name == name })
+        else { return nil }
+        let step = chunks[chunk].steps.remove(at: index)
+        chunks[chunk].names.remove(name)
+        chunks[chunk].refresh()
+        if chunks[chunk].steps.isEmpty { chunks.remove(at: chunk) }
+        return step
+    }
+
+    private func position(of number: Int) -> (chunk: Int, index: Int)? {
+        guard let chunk = chunks.firstIndex(where: { $0.steps[$0.steps.count - 1].number >= number }),
+            let index = chunks[chunk].steps.firstIndex(where: { $0.number == number })
+        else { return nil }
+        return (chunk, index)
+    }
+}
+
+extension PendingStep {
+    /// The time of the step's next retry or of its deadline, whichever comes first.
+    var nextCheck: Timestamp { min(dueAt, retryAt ?? dueAt) }
+}

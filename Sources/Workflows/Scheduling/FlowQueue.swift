@@ -1,0 +1,180 @@
+import OrchestraCore
+import OrchestraGrains
+import OrchestraRecords
+
+/// Enforces the ``FlowControl`` of one key.
+///
+/// A workflow sends ``Acquire`` before its function runs, and waits for ``PermitDecision``. It sends ``Release`` in the
+/// transaction in which it ends, however it ends. These commands take effect exactly once, so a crash cannot leak a
+/// permit and permits need no timeout.
+///
+/// A *ticket* identifies one request. It has the form of a task id, `workflow/step@run`.
+struct FlowQueue: Grain {
+    static let type: GrainType = "flow-queue"
+
+    /// The tickets in the order of their arrival. Those before `state.head` have been processed.
+    private static let tickets = DurableList<String>("tickets")
+    private static let reminder = "advance"
+    private static let grantsPerTurn = 500
+    /// The number of withdrawn tickets that are remembered. Further tickets are granted and then released.
+    private static let maximumWithdrawn = 500
+    /// The number of processed tickets at which a short queue is rewritten without them.
+    private static let compactionThreshold = 2_000
+
+    private var state = FlowQueueState()
+
+    /// Requests a permit.
+    struct Acquire: GrainCommand {
+        typealias Reply = NoReply
+        var ticket: String
+        /// The name of the workflow's type.
+        var workflow: String
+        var limits: FlowControl
+    }
+
+    /// Returns a permit, or withdraws a request that is still waiting.
+    struct Release: GrainCommand {
+        typealias Reply = NoReply
+        var ticket: String
+        var isWaiting: Bool
+    }
+
+    struct Describe: GrainQuery {
+        typealias Reply = FlowControlQueue?
+    }
+
+    static var stateFormat: StateFormat<FlowQueue> {
+        .avro(FlowQueueState.self, load: { FlowQueue(state: $0) }, save: { $0.state }, listing: { $0.listing })
+    }
+
+    static let handlers = Handlers<Self> {
+        tickets
+        Command(Acquire.self) { queue, acquire, turn in
+            try queue.add(acquire, &turn)
+            try queue.advance(&turn)
+            return NoReply()
+        }
+        Command(Release.self) { queue, release, turn in
+            queue.remove(release)
+            try queue.advance(&turn)
+            return NoReply()
+        }
+        Reminder(reminder) { queue, turn in try queue.advance(&turn) }
+        QueryHandler(Describe.self, reading: tickets) { queue, _, context in try queue.description(context.elements) }
+    }
+
+    /// Returns the grain's key within its tenant. It is a digest, because a flow control key can be any text.
+    static func key(of workflow: String, _ key: String) -> String {
+        StepRequest.digest(of: "\(workflow)\0\(key)".utf8)
+    }
+
+    private static func workflowID(of ticket: String) -> String {
+        String(ticket[..<(ticket.utf8.lastIndex(of: UInt8(ascii: "/")) ?? ticket.endIndex)])
+    }
+
+    private mutating func add(_ request: Acquire, _ turn: inout Turn) throws {
+        let (limits, now) = (request.limits, turn.now.millisecondsSinceEpoch)
+        if turn.isNew { (state.workflow, state.key, state.createdAt) = (request.workflow, limits.key, now) }
+        state.concurrency = limits.concurrency.map { Int32(clamping: $0) }
+        state.rateCount = limits.rate.map { Int32(clamping: $0.count) }
+        state.ratePeriod = limits.rate?.period.wholeMilliseconds ?? 0
+        try endDebounceIfDue(&turn)
+        guard let delay = limits.debounce else { return try enqueue(request.ticket, &turn) }
+        if let earlier = state.debounced { try decide(earlier, isGranted: false, &turn) }
+        (state.debounced, state.debouncedUntil) = (request.ticket, now + delay.wholeMilliseconds)
+    }
+
+    private mutating func remove(_ release: Release) {
+        if let index = state.running.firstIndex(of: release.ticket) {
+            state.running.remove(at: index)
+        } else if state.debounced == release.ticket {
+            state.debounced = nil
+        } else if release.isWaiting, state.withdrawn.count < FlowQueue.maximumWithdrawn {
+            state.withdrawn.append(release.ticket)
+        }
+    }
+
+    private mutating func enqueue(_ ticket: String, _ turn: inout Turn) throws {
+        state.length = Int32(try turn.append(ticket, to: FlowQueue.tickets) + 1)
+    }
+
+    private mutating func endDebounceIfDue(_ turn: inout Turn) throws {
+        guard state.debouncedUntil <= turn.now.millisecondsSinceEpoch, let ticket = state.debounced.take() else { return }
+        try enqueue(ticket, &turn)
+    }
+
+    private func decide(_ ticket: String, isGranted: Bool, _ turn: inout Turn) throws {
+        try turn.tell(
+            PermitDecision(queue: turn.key, ticket: ticket, isGranted: isGranted), to: WorkflowGrain.type,
+            key: FlowQueue.workflowID(of: ticket), acrossTenants: true)
+    }
+
+    private var hasFreePermit: Bool { state.running.count < state.concurrency ?? .max }
+    private var isBelowRate: Bool { state.starts.count < state.rateCount ?? .max }
+
+    /// Grants the permits that the limits allow, and sets the reminder for the next time at which something changes.
+    private mutating func advance(_ turn: inout Turn) throws {
+        let (now, period) = (turn.now.millisecondsSinceEpoch, state.ratePeriod)
+        try endDebounceIfDue(&turn)
+        state.starts.removeAll { $0 + period <= now }
+        for _ in 0..<FlowQueue.grantsPerTurn {
+            guard hasFreePermit, isBelowRate, let ticket = try waitingTickets(limit: 1, turn).first else { break }
+            state.head += 1
+            if let index = state.withdrawn.firstIndex(of: ticket) {
+                state.withdrawn.remove(at: index)
+                continue
+            }
+            if state.concurrency != nil { state.running.append(ticket) }
+            if state.rateCount != nil { state.starts.append(now) }
+            try decide(ticket, isGranted: true, &turn)
+        }
+        try compact(&turn)
+        var times = state.debounced == nil ? [] : [state.debouncedUntil]
+        if state.head == state.length {
+            // The grain is deleted when its last start has left the rate period.
+            if let last = state.starts.last { times.append(last + period) }
+        } else if hasFreePermit {
+            times.append(isBelowRate ? now : state.starts[0] + period)
+        }
+        if let next = times.min() {
+            try turn.schedule(FlowQueue.reminder, at: Timestamp(millisecondsSinceEpoch: next))
+        } else if state.running.isEmpty {
+            turn.deleteState()
+        }
+    }
+
+    private func waitingTickets(limit: Int, _ turn: Turn) throws -> [String] {
+        try turn.readElements(ofList: FlowQueue.tickets.name, from: Int(state.head), limit: limit).elements
+            .map { try MessageCoding.decode(String.self, from: $0) }
+    }
+
+    /// Removes the processed tickets from the list if few tickets are waiting.
+    private mutating func compact(_ turn: inout Turn) throws {
+        let (count, threshold) = (Int(state.length - state.head), FlowQueue.compactionThreshold)
+        if count == 0 { state.withdrawn = [] }
+        guard state.head > 0, count == 0 || state.head >= threshold && count <= threshold / 2 else { return }
+        let waiting = try waitingTickets(limit: count, turn)
+        guard waiting.count == count else { return }
+        turn.removeAll(from: FlowQueue.tickets)
+        (state.head, state.length) = (0, 0)
+        for ticket in waiting { try enqueue(ticket, &turn) }
+    }
+
+    private var listing: GrainListing {
+        GrainListing(
+            name: state.workflow, status: "", at: Timestamp(millisecondsSinceEpoch: state.createdAt),
+            awaitsApproval: false)
+    }
+
+    private func description(_ elements: [Bytes]) throws -> FlowControlQueue? {
+        guard !state.workflow.isEmpty else { return nil }
+        let (limit, withdrawn) = (FlowControlQueue.maximumListed, Set(state.withdrawn))
+        let queued = try elements.dropFirst(Int(state.head)).prefix(limit + withdrawn.count)
+            .map { try MessageCoding.decode(String.self, from: $0) }.filter { !withdrawn.contains($0) }
+        let debounced = state.debounced.map { [$0] } ?? []
+        return FlowControlQueue(
+            workflow: state.workflow, key: state.key, running: state.running.map(FlowQueue.workflowID),
+            waiting: (queued + debounced).prefix(limit).map(FlowQueue.workflowID),
+            waitingCount: max(Int(state.length - state.head) - withdrawn.count, queued.count) + debounced.count)
+    }
+}
