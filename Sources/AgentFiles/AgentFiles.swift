@@ -47,7 +47,9 @@ package enum AgentFiles {
         var (names, definitions): (Set<String>, [(name: String, root: YAMLValue)]) = (Set(existing.map(\.name)), [])
         for (path, text) in files {
             let root = try YAMLValue(parsing: text, path: path)
-            try root.checkKeys(["name", "description", "instructions", "model", "fallbacks", "tools", "limits", "concurrency"])
+            try root.checkKeys([
+                "name", "description", "instructions", "model", "fallbacks", "tools", "limits", "concurrency",
+            ])
             let field = try root.required("name")
             let name = try field.text()
             guard Agent.isValid(name) else {
@@ -70,7 +72,8 @@ package enum AgentFiles {
                 tools.append(tool)
             }
             return Agent(
-                name, description: descriptions[name] ?? "", concurrency: try root["concurrency"]?.count(), instructions: try root.required("instructions").text(),
+                name, description: descriptions[name] ?? "", concurrency: try root["concurrency"]?.count(),
+                instructions: try root.required("instructions").text(),
                 model: try root["model"]?.text(), fallbacks: try root["fallbacks"]?.texts() ?? [], tools: tools,
                 limits: try limits(root["limits"]))
         }

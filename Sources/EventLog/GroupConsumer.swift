@@ -174,7 +174,8 @@ package final class GroupConsumer: Sendable {
     /// The method returns when the consumer has asked to leave the group, or when the task is cancelled.
     package func unsubscribe() async {
         client.enqueue { _ = rd_kafka_unsubscribe($0) }
-        // librdkafka leaves after the revocation has been acknowledged, and reports that only by clearing the member id.
+        // librdkafka leaves after the revocation has been acknowledged, and reports that only by clearing the member
+        // id.
         while !Task.isCancelled {
             let isMember = try? await client.run { [self] handle throws(EventLogError) in
                 if let change = poll(maximum: .max).change { _ = membership.apply(change, handle) }

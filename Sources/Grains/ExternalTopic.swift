@@ -45,8 +45,8 @@ extension Turn {
     ///   - value: The record's value.
     ///   - topic: The topic. The application must list `.publish(to:)` for it in its `topics`.
     ///   - key: The record's key, which selects the partition. It does not get the tenant's prefix.
-    /// - Throws: `OrchestraError` with `badConfiguration` if the application does not list the topic, or with `tooLarge`
-    ///   if the record exceeds 900 KiB.
+    /// - Throws: `OrchestraError` with `badConfiguration` if the application does not list the topic, or with
+    ///   `tooLarge` if the record exceeds 900 KiB.
     public mutating func publish<Value>(_ value: Value, to topic: ExternalTopic<Value>, key: String) throws {
         try publish(topic.encode(value), toExternalTopic: topic.name, key: key)
     }

@@ -76,7 +76,8 @@ public struct Schedule: Workflow, InternalProperties {
     /// - Throws: ``OrchestraError`` with `invalidArgument` for an invalid expression or time zone, or if the workflow
     ///   is itself a schedule.
     public init(
-        _ workflow: String, input: JSONValue? = nil, cron: String, timeZone: String? = nil, overlap: Overlap? = nil, catchUp: CatchUp? = nil
+        _ workflow: String, input: JSONValue? = nil, cron: String, timeZone: String? = nil, overlap: Overlap? = nil,
+        catchUp: CatchUp? = nil
     ) throws(OrchestraError) {
         (self.workflow, self.input, self.cron, self.timeZone) = (workflow, input, cron, timeZone)
         (self.overlap, self.catchUp) = (overlap, catchUp)
@@ -98,7 +99,9 @@ public struct Schedule: Workflow, InternalProperties {
     ///   - catchUp: The catch-up policy. The default is ``CatchUp/once``.
     /// - Throws: `OrchestraError` with `invalidArgument` for an invalid expression or time zone, or if the workflow
     ///   cannot be encoded as JSON or is itself a schedule.
-    public init<W: Workflow>(_ workflow: W, cron: String, timeZone: String? = nil, overlap: Overlap? = nil, catchUp: CatchUp? = nil) throws(OrchestraError) {
+    public init<W: Workflow>(
+        _ workflow: W, cron: String, timeZone: String? = nil, overlap: Overlap? = nil, catchUp: CatchUp? = nil
+    ) throws(OrchestraError) {
         let input = try MessageCoding.decode(JSONValue.self, from: try CanonicalJSON.encode(workflow))
         try self.init(W.name, input: input, cron: cron, timeZone: timeZone, overlap: overlap, catchUp: catchUp)
     }

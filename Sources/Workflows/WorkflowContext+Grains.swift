@@ -92,8 +92,8 @@ extension WorkflowContext {
     ///   - topic: The topic. The application must list `.publish(to:)` for it in its `topics`.
     ///   - key: The record's key, which selects the partition. It does not get the tenant's prefix.
     ///   - step: The step's name.
-    /// - Throws: `OrchestraError` with `badConfiguration` if the application does not list the topic, or with `tooLarge`
-    ///   if the record exceeds 900 KiB.
+    /// - Throws: `OrchestraError` with `badConfiguration` if the application does not list the topic, or with
+    ///   `tooLarge` if the record exceeds 900 KiB.
     public func publish<Value>(_ value: Value, to topic: ExternalTopic<Value>, key: String, step: String) async throws {
         let (name, bytes) = (topic.name, try topic.encode(value))
         let request = StepRequest(step, .event, "\(name)/\(key)", input: StepRequest.digest(of: bytes))

@@ -185,7 +185,8 @@ public struct WorkflowGrain: Grain {
     /// Starts a run. The grain must not have a workflow.
     ///
     /// - Parameter command: The command that starts the run, which can carry a signal or the results of a fork.
-    private mutating func create(_ event: WorkflowStartEvent, command: StartWorkflow?, _ turn: inout Turn) async throws {
+    private mutating func create(_ event: WorkflowStartEvent, command: StartWorkflow?, _ turn: inout Turn) async throws
+    {
         guard event.workflowId == turn.key, !event.workflow.isEmpty else {
             throw OrchestraError(
                 .invalidArgument,

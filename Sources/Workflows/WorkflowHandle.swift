@@ -135,8 +135,8 @@ public struct WorkflowHandle<W: Workflow>: Sendable {
     ///   - name: The value's name.
     ///   - type: The value's type.
     /// - Returns: The value, or `nil` if the function has not set it.
-    /// - Throws: `OrchestraError` with `notFound` if the workflow does not exist, or with `invalidArgument` if the value
-    ///   has another type.
+    /// - Throws: `OrchestraError` with `notFound` if the workflow does not exist, or with `invalidArgument` if the
+    ///   value has another type.
     public func query<Value: Codable & Sendable>(
         _ name: String, as type: Value.Type
     ) async throws(OrchestraError) -> Value? {

@@ -34,13 +34,15 @@ extension Agent {
     ///   - limits: The limits for answering one message. The default is 10 responses with tool calls, and 50 calls.
     ///   - budget: A spending limit that the agent can share with other agents. The default is none.
     public init(
-        _ name: String, description: String = "", pool: AgentPool = .default, concurrency: Int? = nil, instructions: String,
+        _ name: String, description: String = "", pool: AgentPool = .default, concurrency: Int? = nil,
+        instructions: String,
         model: String? = nil, fallbacks: [String] = [], tools: [AgentTool] = [], toolPool: AgentPool? = nil,
         settings: ExecutionSettings = ExecutionSettings(), output: OutputSchema? = nil, middleware: [Middleware] = [],
         limits: AgentLimits = AgentLimits(), budget: Budget? = nil
     ) {
         self.init(
-            name, description: description, pool: pool, concurrency: concurrency, instructions: { _ in instructions }, model: model,
+            name, description: description, pool: pool, concurrency: concurrency, instructions: { _ in instructions },
+            model: model,
             fallbacks: fallbacks, tools: tools, toolPool: toolPool, settings: settings, output: output,
             middleware: middleware, limits: limits, budget: budget)
     }
@@ -74,7 +76,9 @@ extension Agent {
         self.init(name, description: description, pool: pool, concurrency: concurrency) { try await runner.work($0) }
         self.runner = runner
         guard let toolPool, let name = runner.executor else { return }
-        var executor = Agent(name, description: "Runs the tools of \(self.name).", pool: toolPool, concurrency: concurrency) {
+        var executor = Agent(
+            name, description: "Runs the tools of \(self.name).", pool: toolPool, concurrency: concurrency
+        ) {
             try await runner.work($0)
         }
         executor.isExecutor = true

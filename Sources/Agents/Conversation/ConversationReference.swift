@@ -70,18 +70,20 @@ public struct ConversationReference: Sendable {
     ///     call stops waiting. The default is none.
     /// - Returns: The agent's answer.
     /// - Throws: `OrchestraError` with `agentFailed` if the agent cannot answer, `deadlineExceeded` after the timeout,
-    ///   or `conflict` if the id was used for another message or `ifBusy` rejects the message. If a later message interrupts
-    ///   the answer, the code is `agentFailed` and the cause is `interrupted`. Storing an attachment can fail with `tooLarge`,
-    ///   `quotaExceeded`, `notFound` or `unavailable`. Errors from `onEvent` are rethrown.
+    ///   or `conflict` if the id was used for another message or `ifBusy` rejects the message. If a later message
+    ///   interrupts the answer, the code is `agentFailed` and the cause is `interrupted`. Storing an attachment can
+    ///   fail with `tooLarge`, `quotaExceeded`, `notFound` or `unavailable`. Errors from `onEvent` are rethrown.
     public func send(
-        _ text: String, attachments: [Attachment] = [], messageID: String? = nil, ifBusy: BusyPolicy = .queue, timeout: Duration = .seconds(300),
+        _ text: String, attachments: [Attachment] = [], messageID: String? = nil, ifBusy: BusyPolicy = .queue,
+        timeout: Duration = .seconds(300),
         includesReasoning: Bool = false,
         onEvent: (@Sendable (ConversationEvent) async throws -> Void)? = nil
     ) async throws -> String {
         var stored: [Attachment] = []
         for attachment in attachments { stored.append(try await cluster.blobs(of: id).store(attachment)) }
         return try await answer(
-            to: text, stored, as: messageID, ifBusy: ifBusy, timeout: timeout, includesReasoning: includesReasoning, onEvent: onEvent
+            to: text, stored, as: messageID, ifBusy: ifBusy, timeout: timeout, includesReasoning: includesReasoning,
+            onEvent: onEvent
         ).text
     }
 
@@ -163,7 +165,8 @@ extension OrchestraClient {
     /// - Returns: The token usage of the answer.
     /// - Throws: ``OrchestraError``, or any error from `onEvent`.
     package func answer(
-        _ conversation: Conversation, id: String, timeout time: Duration, includesReasoning: Bool = false, isLive: Bool = true,
+        _ conversation: Conversation, id: String, timeout time: Duration, includesReasoning: Bool = false,
+        isLive: Bool = true,
         onEvent: @escaping @Sendable (ConversationEvent) async throws -> Void
     ) async throws -> TokenUsage {
         let listener = try ConversationListener(

@@ -194,7 +194,9 @@ extension AgentContext {
     ///   - count: The number of entries to read.
     ///   - known: The entries, if the task carries them inline.
     ///   - reviewsInput: Whether the agent has input middleware.
-    func modelContext(_ count: Int, _ known: [ConversationEntry]? = nil, reviewsInput: Bool = false) async throws(OrchestraError) -> ModelContext {
+    func modelContext(_ count: Int, _ known: [ConversationEntry]? = nil, reviewsInput: Bool = false)
+        async throws(OrchestraError) -> ModelContext
+    {
         if let known { return ModelContext(known) }
         do throws(OrchestraError) {
             // A task id ends with the id of the run, which differs if a workflow id is reused.
@@ -212,4 +214,3 @@ extension AgentContext {
         }
     }
 }
-

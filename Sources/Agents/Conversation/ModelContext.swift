@@ -48,7 +48,8 @@ struct ModelContext {
         for (number, end) in ends.enumerated() {
             let turn = ModelContext.items(in: entries[(number == 0 ? 0 : ends[number - 1] + 1)...end])
             let didNextFail = ends.dropFirst(number + 1).first.map { entries[$0].isFault } ?? false
-            let isOmitted = entries[end].failure != nil && (entries[end].omitsTurn == true || didNextFail && entries[end].isFault)
+            let isOmitted =
+                entries[end].failure != nil && (entries[end].omitsTurn == true || didNextFail && entries[end].isFault)
             all += isOmitted ? ModelContext.note(about: turn) : turn
         }
         let current = ModelContext.items(in: entries[turnStart...])

@@ -9,9 +9,9 @@ extension Activity {
     /// let countWords = Activity<Text, WordCount>("count-words", server: "python", tool: "count_words")
     /// ```
     ///
-    /// The input must encode as a JSON object, which becomes the tool's arguments. The output is decoded from the tool's
-    /// structured content, or else from its text. A tool error fails the attempt, and the step's retry policy applies.
-    /// The request's `_meta` object has the step's idempotency key as `orchestra/idempotencyKey`.
+    /// The input must encode as a JSON object, which becomes the tool's arguments. The output is decoded from the
+    /// tool's structured content, or else from its text. A tool error fails the attempt, and the step's retry policy
+    /// applies. The request's `_meta` object has the step's idempotency key as `orchestra/idempotencyKey`.
     ///
     /// - Parameters:
     ///   - name: A stable name of 1 to 100 of the characters `A-Z a-z 0-9 . _ -`.

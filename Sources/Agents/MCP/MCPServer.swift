@@ -140,7 +140,8 @@ package actor MCPServer {
     }
 
     private static func request(
-        _ method: String, _ parameters: [JSONValue.Member], name: String? = nil, metadata: [JSONValue.Member] = [], timeout time: Duration,
+        _ method: String, _ parameters: [JSONValue.Member], name: String? = nil, metadata: [JSONValue.Member] = [],
+        timeout time: Duration,
         _ session: Session
     ) async throws(OrchestraError) -> JSONValue {
         var (parameters, metadata) = (parameters, metadata)

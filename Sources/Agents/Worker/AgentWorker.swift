@@ -11,10 +11,10 @@ import Synchronization
 /// A service that runs the agents and activities of one pool.
 ///
 /// All workers of a pool form one consumer group on the pool's topic. Each agent runs up to `concurrency` tasks
-/// concurrently, in the order of its ``FairQueue``. The worker publishes an `AgentResult` for each task, and commits an offset only after
-/// the broker has acknowledged all earlier results. A task therefore runs at least once, and its workflow accepts only
-/// one result. Invalid records become dead letters. If the broker or the schema registry is unavailable, the worker
-/// waits.
+/// concurrently, in the order of its ``FairQueue``. The worker publishes an `AgentResult` for each task, and commits an
+/// offset only after the broker has acknowledged all earlier results. A task therefore runs at least once, and its
+/// workflow accepts only one result. Invalid records become dead letters. If the broker or the schema registry is
+/// unavailable, the worker waits.
 ///
 /// A task that cannot run now does not wait in the worker, because it would block commits for its partition. The worker
 /// returns a retryable failure, and the workflow schedules the task again later. This happens if the model is
@@ -77,9 +77,11 @@ package final class AgentWorker: Service {
         let execution = TaskExecution(
             agents, worker: configuration.nodeID, pool: configuration.pool, kernel: configuration.kernel,
             servers: configuration.servers,
-            cluster: configuration.cluster, blocking: BlockingMonitor(agents: agents.map(\.name), logger: logger), logger: logger)
+            cluster: configuration.cluster, blocking: BlockingMonitor(agents: agents.map(\.name), logger: logger),
+            logger: logger)
         let runner = TaskRunner(
-            configuration: configuration, execution: execution, codec: codec, writer: writer, metrics: WorkerMetrics(pool: configuration.pool, agents: agents.map(\.name)), logger: logger)
+            configuration: configuration, execution: execution, codec: codec, writer: writer,
+            metrics: WorkerMetrics(pool: configuration.pool, agents: agents.map(\.name)), logger: logger)
         let member = PoolMember(runner, configuration: configuration, logger: logger) { [self] membership in
             self.membership.withLock { $0 = membership }
         }

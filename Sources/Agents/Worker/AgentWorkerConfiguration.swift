@@ -21,7 +21,8 @@ package struct AgentWorkerConfiguration: Sendable {
     package var pool = AgentPool.default
     /// Returns whether a task's workflow still needs the result, or `nil` if the workflow cannot be reached.
     ///
-    /// The worker calls this closure for tasks that may be redeliveries or have waited long. The default always returns `true`.
+    /// The worker calls this closure for tasks that may be redeliveries or have waited long. The default always returns
+    /// `true`.
     package var isAwaited: @Sendable (AgentTask) async -> Bool? = { _ in true }
     /// The functions, prompts and model that all agents use.
     package var kernel: Kernel
@@ -82,6 +83,7 @@ package struct AgentWorkerConfiguration: Sendable {
 
     /// Returns the maximum number of concurrent tasks of an agent or activity.
     package func concurrency(of agent: Agent) -> Int {
-        agent.concurrency ?? concurrency ?? (agent.isActivity ? Self.defaultActivityConcurrency : Self.defaultConcurrency)
+        agent.concurrency ?? concurrency
+            ?? (agent.isActivity ? Self.defaultActivityConcurrency : Self.defaultConcurrency)
     }
 }

@@ -22,7 +22,8 @@ final class Deadlines: Sendable {
     ///   finished.
     /// - Throws: Any error from the operation.
     func run(
-        until deadline: ContinuousClock.Instant, on executor: (any TaskExecutor)? = nil, _ body: @escaping @Sendable () async throws -> String
+        until deadline: ContinuousClock.Instant, on executor: (any TaskExecutor)? = nil,
+        _ body: @escaping @Sendable () async throws -> String
     ) async throws -> String? {
         // This task is unstructured because the timer needs a handle to cancel it. The caller awaits it and forwards
         // cancellation.

@@ -70,9 +70,13 @@ package struct PartitionGrowth: Sendable {
         } catch {
             if [.retriable, .timedOut].contains(error.kind) { throw error }
             let name = configuration.kafka.names.kafkaName(of: topic)
-            (metadata["error"], metadata["next"]) = ("\(error)", "\(PartitionGrowth.nextStep(topic: name, count: needed))")
+            (metadata["error"], metadata["next"]) = (
+                "\(error)", "\(PartitionGrowth.nextStep(topic: name, count: needed))"
+            )
             // An uneven share costs little, but a worker without a partition does nothing.
-            logger.log(level: workers > count ? .warning : .info, "Cannot add partitions to the task topic", metadata: metadata)
+            logger.log(
+                level: workers > count ? .warning : .info, "Cannot add partitions to the task topic", metadata: metadata
+            )
         }
     }
 }

@@ -47,7 +47,8 @@ struct Quarantine<Element: Sendable>: Sendable {
     /// Removes a suspect that may start now and satisfies a predicate.
     mutating func start(where isIncluded: (Element) -> Bool) -> Element? {
         let last = levels.count - 1
-        let candidates = levels[last].isEmpty ? 0..<last : levels.allSatisfy { $0.running == 0 } ? last..<last + 1 : 0..<0
+        let candidates =
+            levels[last].isEmpty ? 0..<last : levels.allSatisfy { $0.running == 0 } ? last..<last + 1 : 0..<0
         for index in candidates where !levels[index].waiting.isEmpty && levels[index].hasRoom {
             guard let position = levels[index].waiting.firstIndex(where: isIncluded) else { continue }
             levels[index].running += 1

@@ -18,7 +18,8 @@ package struct TaskBoard: Sendable {
     package struct Limits: Sendable, Hashable {
         /// The maximum number of records from a partition's low-water mark onward. The default is 1,000,000.
         package var window: Int
-        /// The number of queued records per agent. Reading pauses when every agent has this many. The default is 200,000.
+        /// The number of queued records per agent. Reading pauses when every agent has this many. The default is
+        /// 200,000.
         package var waitingRecords: Int
         /// The maximum size of all queued records and their decoded tasks, in bytes. The default is 128 MiB.
         package var waitingBytes: Int

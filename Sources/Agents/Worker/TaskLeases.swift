@@ -9,14 +9,14 @@ import Synchronization
 ///
 /// A worker takes a *lease* in ``TaskStarts`` before it runs a task. A lease names the worker's process, and is valid
 /// for as long as gossip reports that process as alive, so it has no timeout. A worker that finds another lease waits
-/// until the workflow has the result. If the other process dies first, the worker reports a crash to the workflow, which
-/// counts it and schedules the next attempt.
+/// until the workflow has the result. If the other process dies first, the worker reports a crash to the workflow,
+/// which counts it and schedules the next attempt.
 ///
 /// ``TaskStarts`` loses its state when its silo stops. Two rules cover that case:
 ///
 /// - A worker registers its running tasks again before it gives up a partition.
-/// - A worker also stores its lease in the workflow if the record may be a redelivery. Crashes are therefore counted even
-///   if the silo runs in the same process.
+/// - A worker also stores its lease in the workflow if the record may be a redelivery. Crashes are therefore counted
+///   even if the silo runs in the same process.
 package final class TaskLeases: Sendable {
     /// Returns whether a worker's process is alive, or `nil` if this node has not heard of that process.
     package typealias Liveness = @Sendable (_ worker: String, _ generation: Int64) async -> Bool?

@@ -96,7 +96,9 @@ struct TaskRunner: Sendable {
         let reason =
             "The task \(task.taskId) of \"\(task.agent)\" has crashed its worker \(maximum) times. Check the log of the "
             + "worker \(worker), fix the cause, and reset the workflow."
-        logger.error("A task keeps crashing workers and has failed", metadata: ["task": "\(task.taskId)", "agent": "\(task.agent)"])
+        logger.error(
+            "A task keeps crashing workers and has failed",
+            metadata: ["task": "\(task.taskId)", "agent": "\(task.agent)"])
         (result.error, result.errorCode, result.retryAfterMilliseconds) = (reason, code, nil)
         return (result, deadLetter(record, code: code, reason: reason, attempts: result.attempts))
     }

@@ -104,7 +104,9 @@ struct TopicRelay: Sendable {
             "Sending a record of an external topic to the dead-letter topic",
             metadata: ["place": "\(record.topicPartition)@\(record.offset)", "error": "\(failure.message)"])
         try await writer.write(
-            DeadLetter(record, code: failure.code, reason: failure.message, attempts: 1, node: configuration.nodeID),
+            DeadLetter(
+                record, code: Topics.undeliverableCode, reason: failure.message, attempts: 1, node: configuration.nodeID
+            ),
             key: record.key)
     }
 }

@@ -71,7 +71,10 @@ struct UpCommand: ApplicationCommand {
                 environment: ProcessInfo.processInfo.environment.merging(options.inheritedEnvironment) { $1 }))
         let reporter = ConsoleReporter(printsJSON: json, model: "\(model)", banner: StartupBanner(application))
         reporter.begin(dataDirectory: directory.path)
-        try await ClusterProcess(plan: plan, directory: directory, reporter: reporter, drainTimeout: configuration[ConfigurationKeys.agentDrainTimeout]).run()
+        try await ClusterProcess(
+            plan: plan, directory: directory, reporter: reporter,
+            drainTimeout: configuration[ConfigurationKeys.agentDrainTimeout]
+        ).run()
         reporter.end()
     }
 }

@@ -157,7 +157,8 @@ struct DoctorCommand: ApplicationCommand {
                 }
                 let summary = "Kafka at \(kafka.bootstrapServers) is reachable with \(replication.brokers) broker(s)."
                 let replicationFactor = Int16(configuration[ConfigurationKeys.topicReplication])
-                return await [Finding(.ok, summary)] + topics(configuration, replication, admin, kafka.names) + workers(admin, kafka.names)
+                return await [Finding(.ok, summary)] + topics(configuration, replication, admin, kafka.names)
+                    + workers(admin, kafka.names)
                     + integrity(configuration) + permissions(kafka, admin, replicationFactor, logger)
             }
         } catch {

@@ -34,7 +34,9 @@ final class ClusterProcess {
     /// Prepares the cluster's log files. The caller must hold the lock of `directory`.
     ///
     /// - Parameter drainTimeout: The additional time that a stopping child has for its running tasks.
-    init(plan: ClusterPlan, directory: DataDirectory, reporter: any ClusterReporter, drainTimeout: Duration) throws(OrchestraError) {
+    init(plan: ClusterPlan, directory: DataDirectory, reporter: any ClusterReporter, drainTimeout: Duration)
+        throws(OrchestraError)
+    {
         self.plan = plan
         self.directory = directory
         self.reporter = reporter

@@ -40,7 +40,8 @@ struct ActionEndpoint: Sendable {
             else {
                 throw Problem.invalid(
                     "\"workflow\", \"input\" or \"signal\" is missing, or the signal's name or the id is too long.",
-                    "Use a signal name of 1 to 200 bytes and an id of at most \(TriggerEndpoint.maximumIDLength) bytes.")
+                    "Use a signal name of 1 to 200 bytes and an id of at most \(TriggerEndpoint.maximumIDLength) bytes."
+                )
             }
             let value = Payload(body["value"] ?? .string(""))
             context.audit?.note(["name": name, "signal": signal])

@@ -76,7 +76,8 @@ struct ConversationEndpoint: Sendable {
                 throw Problem.invalid("\"ifBusy\" is not a known policy.", #"Use "queue", "interrupt" or "reject"."#)
             }
             var message = Message(
-                text: text, attachments: [], id: try body.text("message"), ifBusy: ifBusy, includesReasoning: includesReasoning)
+                text: text, attachments: [], id: try body.text("message"), ifBusy: ifBusy,
+                includesReasoning: includesReasoning)
             context.audit?.note(["agent": agent])
             try admission.limits.check(largeInputSize: text.utf8.count)
             try await admission.checkChosenID(id, self.calls, by: context.caller)
@@ -127,7 +128,8 @@ struct ConversationEndpoint: Sendable {
         do {
             let (text, usage) = try await cancelWhenGracefulShutdown {
                 try await conversation.answer(
-                    to: message.text, message.attachments, as: message.id, ifBusy: message.ifBusy, timeout: ConversationEndpoint.timeout,
+                    to: message.text, message.attachments, as: message.id, ifBusy: message.ifBusy,
+                    timeout: ConversationEndpoint.timeout,
                     includesReasoning: message.includesReasoning, onEvent: onEvent)
             }
             return Update(name: "answer", data: ["text": .string(text), "usage": usage.members])

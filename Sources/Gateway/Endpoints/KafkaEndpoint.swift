@@ -145,7 +145,16 @@ struct KafkaEndpoint: Sendable {
                 .notFound, "notFound", "There is no dead letter at \(partition)/\(offset).",
                 nextStep: "GET /v1/dead-letters lists recent dead letters.")
         }
-        guard letter.code != Topics.failedTaskCode else {
+        guard letter.code != Topics.undeliverableCode else {
+            throw Problem(
+                .conflict, "conflict",
+                "The record belongs to the external topic \(letter.topic), whose other consumers would receive a copy.",
+                nextStep:
+                    "Start the workflow or send the command yourself, or ask the producer to send the record again.")
+        }
+        let isPoisonTask =
+            AgentPool.isTaskTopic(letter.topic) && letter.code == OrchestraError.Code.poisonMessage.rawValue
+        guard letter.code != Topics.failedTaskCode, !isPoisonTask else {
             let workflow = String(decoding: record.key ?? [], as: UTF8.self)
             throw Problem(
                 .conflict, "conflict",

@@ -17,4 +17,6 @@ package enum Topics {
 
     /// The code of the dead letter for a task that has failed and will not be retried.
     package static let failedTaskCode = "agentFailed"
+    /// The code of the dead letter for a record of an external topic.
+    package static let undeliverableCode = "undeliverable"
 }

@@ -14,7 +14,8 @@ package enum OpenFiles {
         return getrlimit(resource, &limit) == 0 ? Int(clamping: limit.rlim_max) : 0
     }
 
-    /// Raises the soft limit to the hard limit. Many systems default to 1,024, but a gateway accepts 16,384 connections.
+    /// Raises the soft limit to the hard limit. Many systems default to 1,024, but a gateway accepts 16,384
+    /// connections.
     package static func raise() {
         var limit = rlimit()
         guard getrlimit(resource, &limit) == 0 else { return }

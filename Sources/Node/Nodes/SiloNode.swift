@@ -50,7 +50,8 @@ extension Node {
         let silos = try ClusterSilos(
             nodeID: context.nodeID, membership: membership.service, partitionCount: configuration.partitionCount)
         let silo = try Silo(
-            configuration, grains: workflows.hosting([AccessKeys.self, BlobStoreRegistry.self, TaskStarts.self] + application.grains),
+            configuration,
+            grains: workflows.hosting([AccessKeys.self, BlobStoreRegistry.self, TaskStarts.self] + application.grains),
             codec: context.makeCodec(http: http),
             network: silos,
             leaving: { isLeaving in

@@ -16,7 +16,9 @@ extension Node {
         let agents = try application.agents(of: pool)
         let concurrency = context.configuration.optional(ConfigurationKeys.agentConcurrency)
         // The agents' concurrency is the only limit on model calls. A task can make several requests at once.
-        let slots = agents.reduce(0) { $0 + ($1.concurrency ?? concurrency ?? AgentWorkerConfiguration.defaultConcurrency) }
+        let slots = agents.reduce(0) {
+            $0 + ($1.concurrency ?? concurrency ?? AgentWorkerConfiguration.defaultConcurrency)
+        }
         let http = HTTPClient(HTTPClient.Configuration(maximumConcurrentRequests: 4 * slots + 1_024))
         let generation = try context.nextGeneration()
         let membership = try context.makeMembership(

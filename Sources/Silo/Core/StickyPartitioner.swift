@@ -34,14 +34,18 @@ package struct StickyPartitioner: Sendable {
         singlesPerSecond: Int = 128
     ) {
         (counts, minimumCount, self.singlesPerSecond) = (externalTopics, partitionCount, singlesPerSecond)
-        for topic in taskTopics { (rotations[topic], counts[topic]) = (PartitionRotation(count: partitionCount), partitionCount) }
+        for topic in taskTopics {
+            (rotations[topic], counts[topic]) = (PartitionRotation(count: partitionCount), partitionCount)
+        }
     }
 
     /// Starts using partitions that were added to a topic.
     package mutating func setPartitionCount(_ count: Int32, of topic: String) {
         guard counts[topic] != nil, count > 0 else { return }
         counts[topic] = count
-        if let rotation = rotations[topic] { rotations[topic] = PartitionRotation(count: count, first: rotation.current) }
+        if let rotation = rotations[topic] {
+            rotations[topic] = PartitionRotation(count: count, first: rotation.current)
+        }
     }
 
     /// Stops using the added partitions of task topics, because a new producer may not know them yet.

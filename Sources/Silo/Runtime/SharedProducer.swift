@@ -64,7 +64,8 @@ package actor SharedProducer: SiloActor {
     ///
     /// - Parameters:
     ///   - linger: The maximum time that a transaction waits for a batch that is being prepared.
-    ///   - spread: Chooses the partitions of tasks and of records for external topics. If it is `nil`, they are partitioned by key.
+    ///   - spread: Chooses the partitions of tasks and of records for external topics. If it is `nil`, they are
+    ///     partitioned by key.
     ///   - didCommit: Called for each committed transaction.
     ///   - makeProducer: Creates a producer with the silo's transactional id.
     package init(
@@ -114,7 +115,9 @@ package actor SharedProducer: SiloActor {
         while let topics = spread?.counts.keys.sorted(), (try? await clocks.sleep(.seconds(2))) != nil {
             // A failed lookup is repeated in the next round.
             for (topic, found) in (try? await describe(topics)) ?? [:] {
-                guard found.partitionCount != spread?.counts[topic], case .open(let producer, _) = phase else { continue }
+                guard found.partitionCount != spread?.counts[topic], case .open(let producer, _) = phase else {
+                    continue
+                }
                 let known = epoch
                 guard let count = await producer.refreshPartitionCount(of: topic), epoch == known else { continue }
                 spread?.setPartitionCount(count, of: topic)

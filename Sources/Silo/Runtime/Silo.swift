@@ -209,7 +209,8 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
             counts = try await log.partitionCounts(of: topics)
         }
         // Partitions that were added later do no harm in topics that grains do not consume.
-        for (topic, count) in counts where !catalog.inputTopics.contains(topic) && (isEstablished || AgentPool.isTaskTopic(topic)) {
+        for (topic, count) in counts
+        where !catalog.inputTopics.contains(topic) && (isEstablished || AgentPool.isTaskTopic(topic)) {
             counts[topic] = min(count, configuration.partitionCount)
         }
         try Topics.check(counts, topics: topics, partitionCount: configuration.partitionCount, names: names)

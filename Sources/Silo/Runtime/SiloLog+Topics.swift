@@ -26,7 +26,8 @@ extension SiloLog {
     ///
     /// - Parameter streams: The topics of the application's streams, which an external topic must differ from.
     /// - Returns: The partition count of each external topic.
-    func prepareExternalTopics(_ configuration: SiloConfiguration, streams: Set<String>) async throws -> [String: Int32] {
+    func prepareExternalTopics(_ configuration: SiloConfiguration, streams: Set<String>) async throws -> [String: Int32]
+    {
         let topics = configuration.limits.externalTopics?.sorted() ?? []
         guard !topics.isEmpty else { return [:] }
         for topic in topics {

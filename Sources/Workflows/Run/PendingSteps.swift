@@ -4,7 +4,8 @@ import OrchestraRecords
 /// The pending steps of a workflow, in the order of their numbers.
 ///
 /// Each turn works on a copy of its grain. With a plain array, every result of a fan-out would copy and scan all other
-/// steps, and the total cost would be quadratic. The steps are therefore stored in chunks, and a change copies only one.
+/// steps, and the total cost would be quadratic. The steps are therefore stored in chunks, and a change copies only
+/// one.
 struct PendingSteps: Sendable, Sequence {
     private struct Chunk {
         var steps: [PendingStep] = []

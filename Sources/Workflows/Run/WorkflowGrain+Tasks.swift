@@ -63,8 +63,8 @@ extension WorkflowGrain {
             isCrash
             ? .zero
             : result.countsAsAttempt
-            ? (try stepRequest(of: step, turn)?.retry ?? .default).delay(afterFailures: Int(failures))
-            : min(.seconds(Int64(result.attempts)), WorkflowGrain.maximumOutageDelay)
+                ? (try stepRequest(of: step, turn)?.retry ?? .default).delay(afterFailures: Int(failures))
+                : min(.seconds(Int64(result.attempts)), WorkflowGrain.maximumOutageDelay)
         // The requested delay comes from a worker, so it is capped to keep the instant from overflowing.
         let retryAt = turn.now.advanced(by: max(backoff, min(requested, .days(1))))
         // Thousands of steps can wait for the same model, and all their errors must fit into the state.

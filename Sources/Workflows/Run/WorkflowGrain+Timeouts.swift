@@ -95,7 +95,9 @@ extension WorkflowGrain {
                     "The step \"\(step.name)\" timed out waiting for \(step.kind) \"\(target)\". \(detail)"))
         case .workflow:
             try cancelChild(step, "The parent workflow's step timed out.", &turn)
-        case .command, .message, .query, .event, .entries, .signal, .start, .pause, .continueAsNew, .admission, .signalCheck: break
+        case .command, .message, .query, .event, .entries, .signal, .start, .pause, .continueAsNew, .admission,
+            .signalCheck:
+            break
         }
         return .failure(OrchestraError(.stepTimedOut, "The step \"\(step.name)\" timed out."))
     }

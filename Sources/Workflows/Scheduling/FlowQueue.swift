@@ -99,7 +99,9 @@ struct FlowQueue: Grain {
     }
 
     private mutating func endDebounceIfDue(_ turn: inout Turn) throws {
-        guard state.debouncedUntil <= turn.now.millisecondsSinceEpoch, let ticket = state.debounced.take() else { return }
+        guard state.debouncedUntil <= turn.now.millisecondsSinceEpoch, let ticket = state.debounced.take() else {
+            return
+        }
         try enqueue(ticket, &turn)
     }
 

@@ -35,7 +35,8 @@ public struct Scheduling: Sendable, Hashable {
     /// Creates scheduling rules.
     ///
     /// - Parameters:
-    ///   - priority: The priority of the workflow's tasks. The default is that of the parent workflow, or else `normal`.
+    ///   - priority: The priority of the workflow's tasks. The default is that of the parent workflow, or else
+    ///     `normal`.
     ///   - fairnessKey: A key such as a user id, of which the first 200 bytes count. The default is that of the parent
     ///     workflow, or else the empty key.
     ///   - flowControl: The limits that can delay the start of the workflow. The default is none.
@@ -46,8 +47,8 @@ public struct Scheduling: Sendable, Hashable {
 
 /// Cluster-wide limits on the workflows of one type and tenant that have the same key.
 ///
-/// A workflow is debounced first. It then waits, in the order of arrival, until the concurrency limit and the rate limit
-/// allow it to start. If workflows declare different limits for one key, those of the latest workflow apply.
+/// A workflow is debounced first. It then waits, in the order of arrival, until the concurrency limit and the rate
+/// limit allow it to start. If workflows declare different limits for one key, those of the latest workflow apply.
 public struct FlowControl: Codable, Sendable, Hashable {
     /// A maximum number of starts within any period of a given length.
     public struct Rate: Codable, Sendable, Hashable {
@@ -95,7 +96,8 @@ public struct FlowControl: Codable, Sendable, Hashable {
             (periods.contains(debounce ?? .seconds(1)), "a debounce delay from 1 millisecond to 365 days"),
         ]
         for case (false, let expected) in rules {
-            throw OrchestraError(.invalidArgument, "The workflow's flow control is invalid.", nextStep: "Use \(expected).")
+            throw OrchestraError(
+                .invalidArgument, "The workflow's flow control is invalid.", nextStep: "Use \(expected).")
         }
     }
 }

@@ -45,6 +45,7 @@ extension WorkflowGrain {
     mutating func releasePermit(_ turn: inout Turn) throws {
         guard let permit = state.permit.take() else { return }
         try turn.tell(
-            FlowQueue.Release(ticket: permit.ticket, isWaiting: !permit.isGranted), to: FlowQueue.type, key: permit.queue)
+            FlowQueue.Release(ticket: permit.ticket, isWaiting: !permit.isGranted), to: FlowQueue.type,
+            key: permit.queue)
     }
 }

@@ -18,7 +18,9 @@ enum ChaosProgram {
 }
 
 struct ChaosApplication: OrchestraApplication {
-    static let grains: [any Grain.Type] = [Counter.self, Register.self, Blob.self, Ledger.self, Fragile.self, Visits.self]
+    static let grains: [any Grain.Type] = [
+        Counter.self, Register.self, Blob.self, Ledger.self, Fragile.self, Visits.self,
+    ]
     static let workflows: [any Workflow.Type] = [Article.self, Telling.self, Inflate.self] + Workers.workflows
     static let agents =
         Article.agents + [Clerk.agent, Clerk.librarian, Archive.agent] + Clerk.misers + Clerk.conversationalAgents

@@ -6,7 +6,8 @@ enum Workers {
     static let workflows: [any Workflow.Type] = [RunJob.self, FanOut.self, Limited.self, Triage.self, CallTool.self]
     static let activities: [any AnyActivity] = [job, increment, wordCount]
     static let topics: [TopicRoute] = [
-        .startWorkflow(from: Triage.tickets, id: { "ticket-\($0.value.number)" }, workflow: { Triage(ticket: $0.value) }),
+        .startWorkflow(
+            from: Triage.tickets, id: { "ticket-\($0.value.number)" }, workflow: { Triage(ticket: $0.value) }),
         .sendCommand(from: ExternalTopic(bytes: "shop.visits"), to: Visits.self) { record in
             (record.key ?? "anonymous", Visits.Add(text: String(decoding: record.value, as: UTF8.self)))
         },

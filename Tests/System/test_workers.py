@@ -1,0 +1,290 @@
+"""Tests workers with real processes: scaling, draining, crashes, cancellation, flow control and external topics."""
+
+import collections
+import concurrent.futures
+import json
+import os
+import random
+import re
+import select
+import signal
+import subprocess
+import threading
+import time
+import unittest
+import urllib.request
+
+import confluent_kafka
+import confluent_kafka.admin
+import scripted_model
+from running import BINARY, ROOT, Cluster, eventually, options
+
+
+class Server(scripted_model.Model):
+    """Holds the prompts that begin with "hold" until they are released, and limits those that begin with "limit"."""
+
+    asked = collections.Counter()
+    released = threading.Event()
+    # The time at which the client closed the connection, by prompt.
+    closed = {}
+    capacity = threading.Semaphore(8)
+    rejections = 0
+
+    def do_POST(self):
+        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        prompt = body["messages"][-1]["content"]
+        Server.asked[prompt] += 1
+        while prompt.startswith("hold") and not Server.released.is_set():
+            if select.select([self.connection], [], [], 0.05)[0]:
+                Server.closed[prompt] = time.monotonic()
+                self.close_connection = True
+                return
+        if prompt.startswith("limit"):
+            if not Server.capacity.acquire(blocking=False):
+                Server.rejections += 1
+                self.send_response(429)
+                self.send_header("Content-Length", "0")
+                self.end_headers()
+                return
+            time.sleep(0.2)
+            Server.capacity.release()
+        self.answer(body, ["done"], None)
+
+
+class ClusterCase(unittest.TestCase):
+    arguments = ()
+
+    @classmethod
+    def setUpClass(cls):
+        os.environ.update(OPENAI_BASE_URL=scripted_model.serve(Server), OPENAI_API_KEY="none", OPENAI_MODEL="script")
+        cls.cluster = Cluster("--gateways", "1", *cls.arguments)
+        cls.addClassCleanup(cls.cluster.stop)
+
+    def setUp(self):
+        Server.released.clear()
+        self.addCleanup(Server.released.set)
+        self.file = self.cluster.folder / f"{self.id()}.events"
+        self.file.touch()
+
+    def start(self, workflow, given):
+        return self.cluster.post("/v1/workflows", {"workflow": workflow, "input": given})["workflowId"]
+
+    def job(self, kind, seconds):
+        return {"kind": kind, "seconds": seconds, "file": str(self.file)}
+
+    def events(self, kind):
+        return [line.split()[1:] for line in self.file.read_text().splitlines() if line.startswith(kind)]
+
+    def end(self, name):
+        def finished():
+            workflow = self.cluster.get(f"/v1/workflows/{name}?wait=20s")
+            return workflow["status"] in ("completed", "failed", "cancelled") and workflow
+
+        return eventually(f"{name} has ended", finished, seconds=180)
+
+    def output(self, name):
+        workflow = self.end(name)
+        self.assertEqual(workflow["status"], "completed", workflow)
+        return workflow["result"]["output"]
+
+    def ask(self, prompt):
+        return self.start("conversation", {"agent": "clerk", "input": prompt})
+
+    def kill(self, name):
+        os.kill(self.cluster.pids()[name], signal.SIGKILL)
+
+    def log(self, name):
+        return (self.cluster.folder / "logs" / f"{name}.log").read_text()
+
+    def members(self):
+        return self.cluster.get("/v1/cluster/members")["members"]
+
+    def metric(self, member, pattern):
+        admin = re.findall(r"admin=(http://\S+)", self.log(member))[-1]
+        with urllib.request.urlopen(f"{admin}/metrics", timeout=10) as answer:
+            return float(re.search(rf"^{pattern}\S* (\S+)$", answer.read().decode(), re.MULTILINE)[1])
+
+    def workers(self):
+        return self.cluster.get("/v1/agents")["pools"][0]["workers"]
+
+    def add_worker(self, name):
+        seed = next(member["address"] for member in self.members() if member["role"] == "silo")
+        places = ["--kafka", self.cluster.places["kafka"], "--registry", self.cluster.places["registry"]]
+        ports = ["--seed", seed, "--listen-node", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"]
+        settings = ["--data-dir", str(self.cluster.folder), *options({"silo.partitions": 2, "log.level": "error"})]
+        process = subprocess.Popen([BINARY, "agent", "--node-id", name, *places, *ports, *settings])
+        self.addCleanup(process.wait)
+        self.addCleanup(process.kill)
+        eventually(f"{name} has joined", lambda: name in self.workers())
+        return process
+
+
+class ScalingTests(ClusterCase):
+    arguments = ("--silos", "1", "--agents", "1", "--set", "silo.partitions=2")
+
+    def test_adding_and_stopping_workers_repeats_no_model_call(self):
+        prompts = [f"hold {number}" for number in range(20)]
+        names = [self.ask(prompt) for prompt in prompts]
+        eventually("the first calls are in flight", lambda: all(Server.asked[prompt] for prompt in prompts))
+        added = [self.add_worker(f"extra-{number}") for number in range(3)]
+
+        def used_workers():
+            jobs = [self.start("RunJob", self.job("sleep", 0)) for _ in range(12)]
+            return {self.end(name)["steps"][0]["worker"] for name in jobs}
+
+        eventually("four workers share a topic that had two partitions", lambda: len(used_workers()) == 4)
+        prompts += [f"hold {number}" for number in range(20, 40)]
+        names += [self.ask(prompt) for prompt in prompts[20:]]
+        eventually("all calls are in flight", lambda: all(Server.asked[prompt] for prompt in prompts))
+        for process in added:
+            process.terminate()
+        eventually("the draining workers have left the group", lambda: len(self.workers()) == 1, seconds=8)
+        eventually("the first worker has taken over", lambda: used_workers() == {"agent-1"})
+        Server.released.set()
+        self.assertEqual([self.output(name) for name in names], ["done"] * 40)
+        self.assertEqual([process.wait(30) for process in added], [0, 0, 0])
+        self.assertEqual({Server.asked[prompt] for prompt in prompts}, {1})
+
+    def test_cancellation_closes_the_connection_to_the_model(self):
+        name = self.ask("hold until cancelled")
+        eventually("the call is in flight", lambda: Server.asked["hold until cancelled"])
+        self.cluster.post(f"/v1/workflows/{name}/cancel", {})
+        cancelled = time.monotonic()
+        closed = eventually("the connection is closed", lambda: Server.closed.get("hold until cancelled"))
+        self.assertLess(closed - cancelled, 1)
+
+    def test_cancellation_reaches_an_activity(self):
+        name = self.start("RunJob", self.job("sleep", 200))
+        eventually("the activity runs", lambda: self.events("start"))
+        self.cluster.post(f"/v1/workflows/{name}/cancel", {})
+        eventually("the activity has ended", lambda: self.events("end"), seconds=5)
+
+    def test_concurrency_adapts_to_rate_limits(self):
+        limit = 'orchestra_agent_concurrency_limit{[^}]*agent="clerk"'
+        with concurrent.futures.ThreadPoolExecutor(8) as pool:
+            names = list(pool.map(self.ask, [f"limit {number}" for number in range(150)]))
+        eventually("the limit has dropped", lambda: self.metric("agent-1", limit) <= 32)
+        self.assertEqual([self.output(name) for name in names], ["done"] * 150)
+        lowest = self.metric("agent-1", limit)
+        eventually("the limit recovers", lambda: self.output(self.ask("hi")) and self.metric("agent-1", limit) > lowest + 5)
+        self.assertGreater(self.metric("agent-1", 'orchestra_agent_queue_time_seconds_count{[^}]*agent="clerk"'), 150)
+        self.assertEqual(self.metric("agent-1", "orchestra_agent_backlog_tasks"), 0)
+
+    def test_only_a_task_that_blocks_a_shared_thread_is_reported(self):
+        self.output(self.start("RunJob", self.job("thread", 2)))
+        self.assertNotRegex(self.log("agent-1"), "blocking its thread.*job")
+        self.output(self.start("RunJob", self.job("block", 2)))
+        self.assertRegex(self.log("agent-1"), "blocking its thread.*job")
+
+
+class CrashTests(ClusterCase):
+    arguments = ("--silos", "2", "--agents", "1", "--set", "silo.partitions=4")
+
+    def test_a_poison_task_fails_and_the_others_complete(self):
+        slow = [self.start("RunJob", self.job("sleep", 2)) for _ in range(100)]
+        poison = self.start("RunJob", self.job("trap", 0.2))
+        failed = self.end(poison)
+        self.assertEqual(failed["status"], "failed", failed)
+        self.assertRegex(failed["error"], f'{poison}.*"job" has crashed its worker 5 times')
+        self.assertEqual(failed["steps"][0]["attempts"], 5)
+        for name in slow:
+            self.output(name)
+        self.assertEqual([attempt for name, attempt in self.events("start") if name == poison], list("12345"))
+        letters = self.cluster.get("/v1/dead-letters")
+        self.assertEqual([(letter["key"], letter["code"]) for letter in letters], [(poison, "poisonMessage")])
+
+    def test_an_activity_resumes_from_its_checkpoint(self):
+        name = self.start("RunJob", self.job("pages", 0.3))
+
+        def progress():
+            steps = self.cluster.get(f"/v1/workflows/{name}").get("steps")
+            return steps and steps[0].get("progress", "") >= "3"
+
+        eventually("three pages are done", progress)
+        self.kill("agent-1")
+        self.assertEqual(self.output(name), 2)
+        pages = [int(page) for _, page in self.events("page")]
+        self.assertEqual(sorted(set(pages)), list(range(10)))
+        self.assertLessEqual(len(pages), 11)
+
+    def test_concurrency_limit_holds_through_crashes(self):
+        generator = random.Random(33)
+        names = collections.defaultdict(list)
+        for number in range(90):
+            job = self.job("fail" if number % 10 == 0 else "sleep", 0.5)
+            names[f"c{number % 3}"].append(self.start("Limited", {"customer": f"c{number % 3}", "job": job}))
+        queue = self.cluster.get("/v1/queues/Limited/c0")
+        self.assertEqual(len(queue["running"]), 3)
+        self.assertEqual(len(queue["waiting"]), queue["waitingCount"])
+        for name in queue["running"][:1] + queue["waiting"][-2:]:
+            self.cluster.post(f"/v1/workflows/{name}/cancel", {})
+        for victim in ("silo-1", "agent-1", "silo-2", "silo-1"):
+            count, pid = len(self.events("start")) + generator.randint(3, 12), self.cluster.pids()[victim]
+            eventually("more jobs have started", lambda count=count: len(self.events("start")) >= min(count, 80), 120)
+            self.kill(victim)
+            eventually("it has restarted", lambda name=victim, pid=pid: self.cluster.pids().get(name, pid) != pid)
+        for customer, ids in names.items():
+            changes = []
+            for workflow in map(self.end, ids):
+                # A step is scheduled after the permit is granted, and ends before it is released.
+                for step in workflow["steps"][1:]:
+                    changes += [(step["queuedAt"], 1), (step["finishedAt"] or workflow["times"]["finishedAt"], -1)]
+            running = [sum(change for _, change in sorted(changes)[: end + 1]) for end in range(len(changes))]
+            self.assertEqual(max(running), 3, customer)
+        eventually("all permits are released", lambda: self.cluster.get("/v1/queues") == {"queues": [], "next": None})
+
+
+class IntegrationTests(ClusterCase):
+    command = f"{ROOT}/.venv/bin/python {ROOT}/Examples/Python/word_tools.py"
+    arguments = ("--silos", "1", "--agents", "2", *options({"silo.partitions": 4, "agent.mcp.python": command}))
+
+    def test_a_python_tool_runs_as_an_activity(self):
+        output = self.output(self.start("CallTool", {"text": "Grains keep state"}))
+        self.assertEqual(output, {"words": 3, "longest": "Grains"})
+        failed = self.end(self.start("CallTool", {"text": " "}))
+        self.assertEqual(failed["errorCode"], "activityFailed", failed)
+
+    def test_external_topics(self):
+        settings = {"bootstrap.servers": self.cluster.places["kafka"], "log_level": 0}
+        admin = confluent_kafka.admin.AdminClient(settings)
+        topics = [confluent_kafka.admin.NewTopic(name, 7, 1) for name in ("helpdesk.tickets", "shop.visits")]
+        for created in admin.create_topics(topics).values():
+            created.result()
+        producer = confluent_kafka.Producer(settings)
+        for number in range(30):
+            key = None if number % 2 else bytes([255, number])
+            producer.produce("helpdesk.tickets", json.dumps({"number": number, "unknown": 1}), key)
+        for value in (b"\xff not JSON", b'{"number": "seven"}', None):
+            producer.produce("helpdesk.tickets", value, b"bad")
+        for number in range(300):
+            producer.produce("shop.visits", str(number), b"ada")
+        producer.flush()
+        eventually("visits arrive", lambda: self.cluster.post("/v1/grains/visits/ada/Read", {}))
+        self.kill("agent-1")
+        self.kill("agent-2")
+        expected = [str(number) for number in range(300)]
+        eventually("all visits have arrived", lambda: "299" in self.cluster.post("/v1/grains/visits/ada/Read", {}), 90)
+        self.assertEqual(self.cluster.post("/v1/grains/visits/ada/Read", {}), expected)
+
+        consumer = confluent_kafka.Consumer(settings | {"group.id": "test", "auto.offset.reset": "earliest"})
+        self.addCleanup(consumer.close)
+        consumer.subscribe(["helpdesk.verdicts"])
+        verdicts = []
+        eventually("30 verdicts", lambda: verdicts.extend(consumer.consume(100, 0.5)) or len(verdicts) >= 30, 90)
+        self.assertEqual(sorted(json.loads(record.value())["number"] for record in verdicts), list(range(30)))
+
+        def rejected():
+            letters = [letter for letter in self.cluster.get("/v1/dead-letters") if letter["key"] == "bad"]
+            return len({letter["reason"] for letter in letters}) == 3
+
+        eventually("the invalid records are dead letters", rejected)
+
+    def test_queries_and_signal_with_start_over_http(self):
+        body = {"workflow": "Limited", "input": {"customer": "c", "job": self.job("sleep", 0)}, "signal": "s"}
+        self.assertEqual(self.cluster.post("/v1/workflows/mine/signal-with-start", body)["workflowId"], "mine")
+        start, _ = self.output("mine")
+        self.assertEqual(self.cluster.get("/v1/workflows/mine/queries/start"), start)
+
+
+if __name__ == "__main__":
+    unittest.main()
