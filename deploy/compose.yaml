@@ -142,6 +142,8 @@ services:
   agent:
     <<: *node
     command: ["agent"]
+    # A stopping worker needs up to agent.drain.timeout (30 s) for its running tasks, and up to 15 s to exit.
+    stop_grace_period: 60s
     depends_on: *after-silos
     deploy:
       replicas: 2

@@ -28,7 +28,6 @@ class Server(scripted_model.Model):
     # The time at which the client closed the connection, by prompt.
     closed = {}
     capacity = threading.Semaphore(8)
-    rejections = 0
 
     def do_POST(self):
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
@@ -41,7 +40,6 @@ class Server(scripted_model.Model):
                 return
         if prompt.startswith("limit"):
             if not Server.capacity.acquire(blocking=False):
-                Server.rejections += 1
                 self.send_response(429)
                 self.send_header("Content-Length", "0")
                 self.end_headers()
@@ -166,7 +164,7 @@ class ScalingTests(ClusterCase):
         eventually("the limit has dropped", lambda: self.metric("agent-1", limit) <= 32)
         self.assertEqual([self.output(name) for name in names], ["done"] * 150)
         lowest = self.metric("agent-1", limit)
-        eventually("the limit recovers", lambda: self.output(self.ask("hi")) and self.metric("agent-1", limit) > lowest + 5)
+        eventually("it recovers", lambda: self.output(self.ask("hi")) and self.metric("agent-1", limit) > lowest + 5)
         self.assertGreater(self.metric("agent-1", 'orchestra_agent_queue_time_seconds_count{[^}]*agent="clerk"'), 150)
         self.assertEqual(self.metric("agent-1", "orchestra_agent_backlog_tasks"), 0)
 

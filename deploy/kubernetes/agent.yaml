@@ -15,8 +15,9 @@ spec:
 ---
 # Agent workers share tasks through a consumer group, so you can scale them freely:
 #   kubectl -n orchestra scale statefulset agent --replicas=8
-# This is a StatefulSet because a worker that restarts with the same name gets its share of the tasks back immediately.
-# If a name disappears, its tasks wait ten seconds before they move to other workers.
+# To scale them automatically, see agent-autoscaling.yaml.
+# This is a StatefulSet because a crashed worker that restarts with the same name gets its share of the tasks back
+# immediately. Otherwise, its tasks wait ten seconds before they move to other workers.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -37,7 +38,8 @@ spec:
         prometheus.io/path: /metrics
         prometheus.io/port: "7602"
     spec:
-      terminationGracePeriodSeconds: 30
+      # A stopping worker needs up to agent.drain.timeout (30 s) for its running tasks, and up to 15 s to exit.
+      terminationGracePeriodSeconds: 60
       # Service link variables could start with ORCHESTRA_, and nodes reject unknown variables with that prefix.
       enableServiceLinks: false
       automountServiceAccountToken: false

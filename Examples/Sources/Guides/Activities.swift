@@ -27,3 +27,17 @@ let countVisit = Activity("count-visit") { (page: String, context) in
 let sendInvoice = Activity("send-invoice", pool: "mail") { (order: Order, _) in
     try await mailer.send("Your invoice for order \(order.id)", to: order.customer)
 }
+
+let indexPages = Activity("index-pages") { (pages: [String], context) -> Int in
+    var next = try await context.lastCheckpoint(as: Int.self) ?? 0
+    while next < pages.count {
+        try await addToIndex(pages[next])
+        next += 1
+        try await context.saveCheckpoint(next, progress: "\(next) of \(pages.count) pages")
+    }
+    return next
+}
+
+let readScan = Activity("read-scan", concurrency: 4) { (path: String, _) -> String in
+    try await runBlocking { try recognizeText(inFile: path) }
+}

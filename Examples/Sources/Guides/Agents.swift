@@ -116,3 +116,8 @@ let concierge = Agent(
         let visits = try await context.cluster.grain(Counter.self, key: user).query(Counter.Read()).value
         return "You are talking to \(user), who has visited the shop \(visits) times."
     })
+
+func interruptAnswer(_ chat: ConversationReference) async throws {
+    let answer = try await chat.send("Sorry, I meant order 18.", ifBusy: .interrupt)
+    _ = answer
+}

@@ -32,6 +32,9 @@ struct Charts {
     func png(year: Int) async throws -> [UInt8] { [] }
 }
 
+func addToIndex(_ page: String) async throws {}
+func recognizeText(inFile path: String) throws -> String { path }
+
 let bank = Bank()
 let orders = Orders()
 let mailer = Mailer()
@@ -52,6 +55,12 @@ struct Report: Workflow {
     var kind: String
 
     func run(_ context: WorkflowContext) async throws -> String { kind }
+}
+
+struct Cart: Workflow {
+    var customer: String
+
+    func run(_ context: WorkflowContext) async throws -> String { try await context.waitForSignal("add") }
 }
 
 struct Counter: Grain, Codable {

@@ -30,3 +30,10 @@ func actAsUsers(_ cluster: TestCluster) async throws {
     try await editor.workflow(Announcement.self, id: announcement.id)
         .submitApproval("review", Approval(isApproved: true))
 }
+
+func deliverRecord(_ cluster: TestCluster) async throws {
+    try await cluster.deliver(#"{"id": "17", "customer": "ada", "cents": 990}"#, key: "17", through: checkoutRoute)
+    try await cluster.advance(by: .zero)
+    let published = try cluster.values(of: receipts)
+    _ = published
+}

@@ -98,3 +98,33 @@ func callAnotherWorkflow(_ context: WorkflowContext) async throws {
     let other = try await context.query(WorkflowGrain.self, key: "order-19", GetStatus(), step: "status")
     _ = other
 }
+
+func exposeReceipt(_ context: WorkflowContext, receipt: Receipt) throws {
+    try context.setQueryValue(receipt, for: "receipt")
+}
+
+func queryReceipt(_ checkout: WorkflowHandle<Checkout>) async throws {
+    let receipt = try await checkout.query("receipt", as: Receipt.self)
+    _ = receipt
+}
+
+func checkPrices(_ context: WorkflowContext, products: [String]) async throws {
+    let prices = try await context.map(products, concurrency: 20) { index, product in
+        try await context.executeActivity(checkPrice, product, step: "price \(index)")
+    }
+    _ = prices
+}
+
+func pollForStop(_ context: WorkflowContext, round: Int, draft: String) async throws -> String? {
+    if try await context.pollSignal("stop", as: String.self, step: "stop \(round)") != nil { return draft }
+    return nil
+}
+
+func addToCart(_ cluster: OrchestraClient) async throws {
+    try await cluster.signalWithStart(Cart(customer: "ada"), id: "cart-ada", signal: "add", "vase")
+}
+
+func scheduleWithPolicies() throws {
+    let hourly = try Schedule(Report(kind: "hourly"), cron: "0 * * * *", overlap: .skip, catchUp: .skip)
+    _ = hourly
+}
