@@ -114,6 +114,8 @@ public struct AgentContext: Sendable {
     var servers: [String: MCPServer]?
     /// The transcripts that this worker has read before.
     var transcripts: TranscriptCache?
+    /// The name of the agent that runs the task.
+    var agentName = ""
     let cancellation = CancellationGate()
 
     package init(

@@ -10,7 +10,8 @@ import UnixSignals
 
 /// Runs one node in this process, from loading its configuration to graceful shutdown.
 enum NodeProcess {
-    /// The timeout for graceful shutdown. It is shorter than the supervisor's grace period.
+    /// The timeout for graceful shutdown, to which a worker adds its drain timeout. The total is shorter than the
+    /// supervisor's grace period.
     private static let stopLimit: Duration = .seconds(15)
 
     /// Runs a node, and returns after SIGINT or SIGTERM has shut it down gracefully.

@@ -77,7 +77,8 @@ public struct OrchestraError: Error, Sendable, CustomStringConvertible {
         public static let missingWorkflowVersion = Code(rawValue: "missingWorkflowVersion")
         /// A grain's turn took longer than its time limit and was abandoned.
         public static let turnTimedOut = Code(rawValue: "turnTimedOut")
-        /// An input has crashed several silos, or a task several workers, so it is no longer processed.
+        /// An input has repeatedly crashed silos, or a task has repeatedly crashed workers, so it is no longer
+        /// processed.
         public static let poisonMessage = Code(rawValue: "poisonMessage")
         /// A worker crashed during an attempt of a task. The task is retried.
         package static let workerCrashed = Code(rawValue: "workerCrashed")

@@ -87,7 +87,7 @@ extension Kernel {
         } catch {
             operation.record(error, duration: started.duration(to: .now))
             // Models other than `ModelClient` do not notify the observer themselves.
-            if error.code == .rateLimited { RateLimitObserver.notify?() }
+            if error.code == .rateLimited { RateLimitObserver.current?.notify() }
             if error.isFree { await settle?(TokenUsage(inputTokens: 0, outputTokens: 0)) }
             logger.debug("\(operation.spanName)", metadata: [AgentTelemetry.Name.errorType: "\(error.code)"])
             throw error

@@ -1,5 +1,11 @@
 /// Tells a worker that a provider has rejected a request because of a rate limit.
-package enum RateLimitObserver {
-    /// The closure to call for each such response to a request of the current task.
-    @TaskLocal package static var notify: (@Sendable () -> Void)?
+///
+/// The closure is wrapped in a struct, because a task-local closure crashes optimized builds of Swift 6.3.
+package struct RateLimitObserver: Sendable {
+    /// The observer of the current task's requests.
+    @TaskLocal package static var current: RateLimitObserver?
+
+    package let notify: @Sendable () -> Void
+
+    package init(notify: @escaping @Sendable () -> Void) { self.notify = notify }
 }

@@ -30,7 +30,8 @@ public struct AgentTask: AvroRecord {
             {"name": "nonRetryableErrors", "type": {"type": "array", "items": "string"}, "default": [], "doc": "The error codes after which the task must not be retried."},
             {"name": "priority", "type": "int", "default": 0, "doc": "The priority: 1 is high, 0 is normal and -1 is low."},
             {"name": "fairnessKey", "type": "string", "default": "", "doc": "Tasks with the same tenant and priority take turns by this key."},
-            {"name": "crashes", "type": "int", "default": 0, "doc": "The number of workers that have crashed while they ran this task."}
+            {"name": "crashes", "type": "int", "default": 0, "doc": "The number of workers that have crashed while they ran this task."},
+            {"name": "crashMilliseconds", "type": "long", "default": 0, "doc": "An upper bound of the shortest time for which the task ran before one of those crashes."}
           ]
         }
         """#
@@ -64,6 +65,8 @@ public struct AgentTask: AvroRecord {
     public var fairnessKey: String
     /// The number of workers that have crashed while they ran this task.
     public var crashes: Int32
+    /// An upper bound of the shortest time for which the task ran before one of those crashes.
+    public var crashMilliseconds: Int64
 
     public init(
         taskId: String,
@@ -81,7 +84,8 @@ public struct AgentTask: AvroRecord {
         nonRetryableErrors: [String] = [],
         priority: Int32 = 0,
         fairnessKey: String = "",
-        crashes: Int32 = 0
+        crashes: Int32 = 0,
+        crashMilliseconds: Int64 = 0
     ) {
         self.taskId = taskId
         self.workflowId = workflowId
@@ -99,6 +103,7 @@ public struct AgentTask: AvroRecord {
         self.priority = priority
         self.fairnessKey = fairnessKey
         self.crashes = crashes
+        self.crashMilliseconds = crashMilliseconds
     }
 
     public init(from reader: inout AvroReader) throws(AvroError) {
@@ -118,6 +123,7 @@ public struct AgentTask: AvroRecord {
         priority = try reader.readInt()
         fairnessKey = try reader.readString()
         crashes = try reader.readInt()
+        crashMilliseconds = try reader.readLong()
     }
 
     public func write(to writer: inout AvroWriter) {
@@ -137,6 +143,7 @@ public struct AgentTask: AvroRecord {
         writer.writeInt(priority)
         writer.writeString(fairnessKey)
         writer.writeInt(crashes)
+        writer.writeLong(crashMilliseconds)
     }
 
     public init(resolving value: AvroValue) throws(AvroError) {
@@ -156,5 +163,6 @@ public struct AgentTask: AvroRecord {
         priority = try value.field("priority") { value throws(AvroError) in try value.intValue() }
         fairnessKey = try value.field("fairnessKey") { value throws(AvroError) in try value.stringValue() }
         crashes = try value.field("crashes") { value throws(AvroError) in try value.intValue() }
+        crashMilliseconds = try value.field("crashMilliseconds") { value throws(AvroError) in try value.longValue() }
     }
 }

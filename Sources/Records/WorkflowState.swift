@@ -44,7 +44,8 @@ package struct WorkflowState: AvroRecord {
                     {"name": "lastFailure", "type": ["null", "string"], "default": null, "doc": "The error of the task's latest attempt."},
                     {"name": "escalations", "type": "int", "default": 0, "doc": "The number of times that an approval request has been escalated."},
                     {"name": "isExtended", "type": "boolean", "default": false, "doc": "Whether the deadline was extended because it passed during an outage."},
-                    {"name": "crashes", "type": "int", "default": 0, "doc": "The number of workers that have crashed while they ran the step's task, since its checkpoint last changed."},
+                    {"name": "crashes", "type": "int", "default": 0, "doc": "The number of workers that have crashed while they ran the step's task, since it last made progress."},
+                    {"name": "crashMilliseconds", "type": "long", "default": 0, "doc": "An upper bound of the shortest time for which the task ran before one of those crashes."},
                     {"name": "lease", "type": ["null", "string"], "default": null, "doc": "The lease of the current attempt, if a worker started it from a record that may have been a redelivery."},
                     {"name": "progress", "type": ["null", "string"], "default": null, "doc": "The latest progress message of the step's activity."},
                     {"name": "checkpoint", "type": ["null", "string"], "default": null, "doc": "The latest checkpoint of the step's activity, as JSON."}
@@ -91,7 +92,7 @@ package struct WorkflowState: AvroRecord {
             {"name": "permit", "type": ["null", {
               "type": "record", "name": "FlowPermit", "doc": "A permit that a workflow holds or waits for.", "fields": [
                 {"name": "queue", "type": "string", "doc": "The key of the grain that grants the permit."},
-                {"name": "ticket", "type": "string", "doc": "The request for the permit, as id/step@run."},
+                {"name": "permitID", "type": "string", "doc": "The request for the permit, as id/step@run."},
                 {"name": "isGranted", "type": "boolean", "default": false}
               ]}], "default": null, "doc": "The permit that the workflow must release when it ends."},
             {"name": "queryValues", "type": {"type": "map", "values": "string"}, "default": {}, "doc": "The JSON values that callers can query, by name."}
@@ -465,8 +466,10 @@ package struct PendingStep: AvroSerializable {
     package var escalations: Int32
     /// Whether the deadline was extended because it passed during an outage.
     package var isExtended: Bool
-    /// The number of workers that have crashed while they ran the step's task, since its checkpoint last changed.
+    /// The number of workers that have crashed while they ran the step's task, since it last made progress.
     package var crashes: Int32
+    /// An upper bound of the shortest time for which the task ran before one of those crashes.
+    package var crashMilliseconds: Int64
     /// The lease of the current attempt, if a worker started it from a record that may have been a redelivery.
     package var lease: String?
     /// The latest progress message of the step's activity.
@@ -487,6 +490,7 @@ package struct PendingStep: AvroSerializable {
         escalations: Int32 = 0,
         isExtended: Bool = false,
         crashes: Int32 = 0,
+        crashMilliseconds: Int64 = 0,
         lease: String? = nil,
         progress: String? = nil,
         checkpoint: String? = nil
@@ -503,6 +507,7 @@ package struct PendingStep: AvroSerializable {
         self.escalations = escalations
         self.isExtended = isExtended
         self.crashes = crashes
+        self.crashMilliseconds = crashMilliseconds
         self.lease = lease
         self.progress = progress
         self.checkpoint = checkpoint
@@ -521,6 +526,7 @@ package struct PendingStep: AvroSerializable {
         escalations = try reader.readInt()
         isExtended = try reader.readBoolean()
         crashes = try reader.readInt()
+        crashMilliseconds = try reader.readLong()
         lease = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
         progress = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
         checkpoint = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
@@ -539,6 +545,7 @@ package struct PendingStep: AvroSerializable {
         writer.writeInt(escalations)
         writer.writeBoolean(isExtended)
         writer.writeInt(crashes)
+        writer.writeLong(crashMilliseconds)
         writer.writeOptional(lease, nullBranch: 0) { writer, value in writer.writeString(value) }
         writer.writeOptional(progress, nullBranch: 0) { writer, value in writer.writeString(value) }
         writer.writeOptional(checkpoint, nullBranch: 0) { writer, value in writer.writeString(value) }
@@ -557,6 +564,7 @@ package struct PendingStep: AvroSerializable {
         escalations = try value.field("escalations") { value throws(AvroError) in try value.intValue() }
         isExtended = try value.field("isExtended") { value throws(AvroError) in try value.booleanValue() }
         crashes = try value.field("crashes") { value throws(AvroError) in try value.intValue() }
+        crashMilliseconds = try value.field("crashMilliseconds") { value throws(AvroError) in try value.longValue() }
         lease = try value.field("lease") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
         progress = try value.field("progress") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
         checkpoint = try value.field("checkpoint") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
@@ -744,34 +752,34 @@ package struct FlowPermit: AvroSerializable {
     /// The key of the grain that grants the permit.
     package var queue: String
     /// The request for the permit, as id/step@run.
-    package var ticket: String
+    package var permitID: String
     package var isGranted: Bool
 
     package init(
         queue: String,
-        ticket: String,
+        permitID: String,
         isGranted: Bool = false
     ) {
         self.queue = queue
-        self.ticket = ticket
+        self.permitID = permitID
         self.isGranted = isGranted
     }
 
     package init(from reader: inout AvroReader) throws(AvroError) {
         queue = try reader.readString()
-        ticket = try reader.readString()
+        permitID = try reader.readString()
         isGranted = try reader.readBoolean()
     }
 
     package func write(to writer: inout AvroWriter) {
         writer.writeString(queue)
-        writer.writeString(ticket)
+        writer.writeString(permitID)
         writer.writeBoolean(isGranted)
     }
 
     package init(resolving value: AvroValue) throws(AvroError) {
         queue = try value.field("queue") { value throws(AvroError) in try value.stringValue() }
-        ticket = try value.field("ticket") { value throws(AvroError) in try value.stringValue() }
+        permitID = try value.field("permitID") { value throws(AvroError) in try value.stringValue() }
         isGranted = try value.field("isGranted") { value throws(AvroError) in try value.booleanValue() }
     }
 }

@@ -155,13 +155,16 @@ public final class TestCluster: Sendable {
         let record = TopicRecord(
             id: "\(route.topic.prefix(70))-\(UInt64.random(in: 0 ... .max))", keyBytes: key.map { Array($0.utf8) },
             value: Bytes(value.utf8), timestamp: now)
-        guard let deliver = route.deliver else {
+        guard let prepare = route.prepare else {
             throw OrchestraError(.invalidArgument, "The route publishes to \(route.topic) and does not consume it.")
         }
-        try await deliver(record, client)
+        try await prepare(record)?(client)
     }
 
     /// Returns all values that the application has published to an external topic, in order.
+    ///
+    /// - Parameter topic: The topic to read.
+    /// - Throws: An error if a value cannot be decoded.
     public func values<Value>(of topic: ExternalTopic<Value>) throws -> [Value] {
         try world.values(of: topic.name).map(topic.decode)
     }

@@ -8,7 +8,8 @@ extension ActivityContext {
     /// Each call waits for a commit, so call this method at most a few times per second.
     ///
     /// - Parameter message: The message. It is truncated to 200 bytes.
-    /// - Throws: `OrchestraError` with `unavailable` if the workflow cannot be reached. The activity is then retried.
+    /// - Throws: `OrchestraError` with `tooLarge` if the checkpoints and messages of all pending steps of the workflow
+    ///   would exceed 256 KiB, or with `unavailable` if the workflow cannot be reached.
     public func reportProgress(_ message: String) async throws(OrchestraError) {
         try await report(message, checkpoint: nil)
     }

@@ -29,7 +29,8 @@ public struct Schedule: Workflow, InternalProperties {
         case queue
     }
 
-    /// What a schedule does about start times that it has missed by more than a minute, because the cluster was down.
+    /// What a schedule does about start times that it has missed by more than a minute, because the cluster was down
+    /// or because it was waiting for its previous workflow.
     public enum CatchUp: String, Codable, Sendable, Hashable, CaseIterable {
         /// One workflow starts for all missed times together.
         case once
@@ -57,7 +58,7 @@ public struct Schedule: Workflow, InternalProperties {
     public var timeZone: String?
     /// The overlap policy, or `nil` for ``Overlap/allow``.
     public var overlap: Overlap?
-    /// The catch-up policy, or `nil` for ``CatchUp/once``.
+    /// The catch-up policy, or `nil` for the default.
     public var catchUp: CatchUp?
     /// The time up to which earlier executions have handled the start times.
     private var lastTime: Timestamp?
@@ -72,7 +73,8 @@ public struct Schedule: Workflow, InternalProperties {
     ///   - cron: The start times as a `crontab` expression, such as `0 8 * * 1-5`.
     ///   - timeZone: A time zone identifier, such as `Europe/Berlin`. The default is UTC.
     ///   - overlap: The overlap policy. The default is ``Overlap/allow``.
-    ///   - catchUp: The catch-up policy. The default is ``CatchUp/once``.
+    ///   - catchUp: The catch-up policy. The default is ``CatchUp/all`` if `overlap` is `queue`, and otherwise
+    ///     ``CatchUp/once``.
     /// - Throws: ``OrchestraError`` with `invalidArgument` for an invalid expression or time zone, or if the workflow
     ///   is itself a schedule.
     public init(
@@ -96,7 +98,8 @@ public struct Schedule: Workflow, InternalProperties {
     ///   - cron: The start times as a `crontab` expression, such as `0 8 * * 1-5`.
     ///   - timeZone: A time zone identifier, such as `Europe/Berlin`. The default is UTC.
     ///   - overlap: The overlap policy. The default is ``Overlap/allow``.
-    ///   - catchUp: The catch-up policy. The default is ``CatchUp/once``.
+    ///   - catchUp: The catch-up policy. The default is ``CatchUp/all`` if `overlap` is `queue`, and otherwise
+    ///     ``CatchUp/once``.
     /// - Throws: `OrchestraError` with `invalidArgument` for an invalid expression or time zone, or if the workflow
     ///   cannot be encoded as JSON or is itself a schedule.
     public init<W: Workflow>(
@@ -129,14 +132,13 @@ public struct Schedule: Workflow, InternalProperties {
                 timeout: .days(365))
         }
         var (schedule, lastFailure) = (self, "")
+        let catchUp = catchUp ?? (overlap == .queue ? .all : .once)
         var handled = lastTime ?? context.now
         for round in 1...Schedule.rounds {
             guard let next = times.next(after: handled) else { return "The schedule has no future start time." }
             context.setCustomStatus("starts \(workflow) at \(next.rfc3339)\(lastFailure)")
-            // A time that passed while the previous workflow ran is queued, not missed.
-            let expected = overlap == .queue ? max(next, context.now) : next
             try await context.sleep(until: next, step: "time \(round)")
-            let isMissed = context.now > expected.advanced(by: Schedule.tolerance)
+            let isMissed = context.now > next.advanced(by: Schedule.tolerance)
             handled = next
             if isMissed, catchUp == .skip {
                 handled = max(next, context.now.advanced(by: .zero - Schedule.tolerance))

@@ -75,6 +75,8 @@ package struct WorkflowFunction: Sendable {
     package let schema: JSONValue
     /// The property that receives a plain string input, if there is one.
     package let soleString: String?
+    /// Whether the type has properties that callers must not set.
+    private let hasInternalProperties: Bool
     /// Decodes the input.
     ///
     /// - Throws: ``OrchestraError`` with `invalidArgument` if a property is missing or invalid.
@@ -85,8 +87,9 @@ package struct WorkflowFunction: Sendable {
 
     package init<W: Workflow>(_: W.Type) {
         (name, version, isPublic) = (W.name, W.version, W.isPublic)
-        schema = JSONSchema.schema(of: W.self).removing(
-            (W.self as? any InternalProperties.Type)?.internalProperties ?? [])
+        let internalProperties = (W.self as? any InternalProperties.Type)?.internalProperties ?? []
+        hasInternalProperties = !internalProperties.isEmpty
+        schema = JSONSchema.schema(of: W.self).removing(internalProperties)
         let sole = JSONSchema.soleString(of: W.self)
         soleString = sole
         decode = { input throws(OrchestraError) in try input.properties(of: W.self, sole: sole) }
@@ -177,7 +180,10 @@ extension WorkflowFunction {
         guard let parsed else {
             throw OrchestraError(.invalidArgument, "The input is not valid JSON, or it repeats a member's name.")
         }
-        guard let name = JSONSchema.unknownMember(in: parsed, of: schema) else { return }
+        // A schema allows any member if the type's decoder rejects sample values, as that of a schedule does.
+        var closed = schema
+        if hasInternalProperties { closed.set("additionalProperties", false) }
+        guard let name = JSONSchema.unknownMember(in: parsed, of: closed) else { return }
         throw OrchestraError(
             .invalidArgument, "The input property \"\(name)\" is unknown.",
             nextStep: "The valid properties are: "

@@ -73,7 +73,7 @@ package final class WorkflowCatalog: Sendable {
     package func hosting(_ grains: [any Grain.Type]) -> [HostedGrain] {
         let taskStreams = pools.map { StreamDescription(.agentTasks(for: $0)) }
         var options = GrainOptions()
-        options.essentialCommands = [Cancel.name, SubmitApproval.name, ClaimTask.name]
+        options.essentialCommands = [Cancel.name, SubmitApproval.name, ClaimTask.name, ClearCrashes.name]
         (options.creatingCommands, options.creatingTopic) = ([StartWorkflow.name], Topics.workflowStartEvents)
         (options.boundsItsWork, options.storesIdentity, options.handlesPoisonMessages) = (true, true, true)
         (options.publishesToAllStreams, options.additionalStreams) = (true, taskStreams)
@@ -83,7 +83,7 @@ package final class WorkflowCatalog: Sendable {
         return [
             HostedGrain(WorkflowGrain.self, options: options), HostedGrain(ScheduleRegistry.self),
             HostedGrain(BlobRecord.self, options: blobOptions), HostedGrain(BlobUsage.self, options: blobOptions),
-            HostedGrain(BlobTransfer.self), HostedGrain(FlowQueue.self),
+            HostedGrain(BlobTransfer.self), HostedGrain(FlowControlGrain.self),
         ]
             + grains.map { grain in
                 var hosted = HostedGrain(grain)

@@ -16,6 +16,7 @@ public struct WorkflowGrain: Grain {
 
     /// The persistent state, except for the pending steps. A workflow that has not been started has an empty name.
     var state: WorkflowState
+    /// The pending steps. The array in `state` is always empty, so use ``storedState`` for the complete state.
     var pendingSteps = PendingSteps()
     /// The running function, if it is cached in memory.
     var live: CachedRun?
@@ -101,6 +102,15 @@ public struct WorkflowGrain: Grain {
         Query(GetCheckpoint.self) { grain, query, context in
             grain.step(ofTask: query.task, context.grain.key).flatMap(grain.pendingStep)?.checkpoint
         }
+        Query(GetCrashCount.self) { grain, query, context in
+            grain.pendingStep(ofTask: query.task, attempts: query.attempts, context.grain.key)?.crashes
+        }
+        Command(ClearCrashes.self) { grain, clear, turn in
+            if let step = grain.pendingStep(ofTask: clear.task, attempts: clear.attempts, turn.key) {
+                grain.updateStep(step.number) { $0.crashes = 0 }
+            }
+            return NoReply()
+        }
         Command(ClaimTask.self) { grain, claim, turn in try grain.grant(claim, turn) }
         Command(ReportProgress.self) { grain, report, turn in
             try grain.store(report, turn.key)
@@ -182,7 +192,7 @@ public struct WorkflowGrain: Grain {
         try await create(event, command: nil, &turn)
     }
 
-    /// Starts a run. The grain must not have a workflow.
+    /// Starts a run. The grain must be new, or its finished run must have been discarded.
     ///
     /// - Parameter command: The command that starts the run, which can carry a signal or the results of a fork.
     private mutating func create(_ event: WorkflowStartEvent, command: StartWorkflow?, _ turn: inout Turn) async throws
@@ -320,6 +330,11 @@ public struct WorkflowGrain: Grain {
                 throw WorkflowGrain.idInUse(turn.key)
             }
             if state.status == .running {
+                guard state.execution.cancelledAt == nil else {
+                    throw OrchestraError(
+                        .conflict, "The workflow \"\(turn.key)\" is being cancelled and may not read the signal.",
+                        nextStep: "Send the signal again when the workflow has ended.")
+                }
                 try await receive(signal, &turn)
                 return turn.key
             }

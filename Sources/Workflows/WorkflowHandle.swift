@@ -34,8 +34,9 @@ extension OrchestraClient {
 
     /// Sends a signal to a workflow, and first starts the workflow if it is not running.
     ///
-    /// Both happen in one transaction, so concurrent callers start one workflow, and it receives all their signals. If
-    /// the workflow with this id has ended, a new run replaces it and its result.
+    /// Both happen in one transaction, so concurrent callers start only one workflow. If the workflow with this id has
+    /// ended, a new run replaces it and its result. A run discards the signals that it has not read when it ends. To
+    /// lose none, let it return immediately after ``WorkflowContext/pollSignal(_:as:step:)`` has returned `nil`.
     ///
     /// - Parameters:
     ///   - workflow: The workflow to start. Its input is ignored if the workflow is already running.
@@ -46,7 +47,8 @@ extension OrchestraClient {
     ///     effect. By default, only the retries within this call are deduplicated.
     /// - Returns: A handle to the workflow.
     /// - Throws: `OrchestraError` with `notFound` if the cluster does not have the workflow, or with `conflict` if the
-    ///   id belongs to another type of workflow or another user.
+    ///   id belongs to another type of workflow, to another user, or to a finished conversation, or if the workflow is
+    ///   being cancelled.
     @discardableResult
     public func signalWithStart<W: Workflow>(
         _ workflow: W, id: String, signal name: String, _ value: some Codable & Sendable, requestID: String? = nil

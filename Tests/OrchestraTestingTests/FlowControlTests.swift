@@ -133,6 +133,14 @@ import Testing
         #expect(tasks == ["-1 ada", "-1 ada", "-1 ada"])
     }
 
+    @Test func callersCannotSetTheProgressOfASchedule() async throws {
+        let cluster = try await TestCluster(workflows: [Slow.self])
+        let json = #"{"workflow": "Slow", "cron": "* * * * *", "lastWorkflow": "secret"}"#
+        let schedule = try MessageCoding.decode(Schedule.self, from: Bytes(json.utf8))
+        let error = await #expect(throws: OrchestraError.self) { try await cluster.client.start(schedule) }
+        #expect(error?.code == .invalidArgument)
+    }
+
     struct Slow: Workflow {
         func run(_ context: WorkflowContext) async throws -> String {
             try await context.sleep(for: .seconds(150), step: "work")

@@ -107,6 +107,32 @@ import Testing
         #expect(await events.next() == "aborted")
     }
 
+    @Test func anInterruptedMessageThatMiddlewareHasNotSeenReachesNoModel() async throws {
+        let (events, continuation) = AsyncStream.makeStream(of: Void.self)
+        let model = ScriptedModel(answering: { request in
+            guard request.tools.isEmpty else { return ScriptedModel.calling(request.tools[0].name, "{}") }
+            return .assistant(request.messages.map(\.content).joined(separator: ","))
+        })
+        let back = Agent("back", instructions: "Help.")
+        // A closure agent stands in for a guarded agent whose first task is still queued when the interruption arrives.
+        let queued = Agent("front") { _ in
+            continuation.yield()
+            try await Task.sleep(for: .seconds(600))
+            return ""
+        }
+        let cluster = try await TestCluster(agents: [queued, back], model: model)
+        let chat = try await cluster.client.conversation("chat", with: "front")
+        async let first: String? = try? chat.send("forbidden")
+        _ = await events.first { _ in true }
+        async let second: String? = try? chat.send("stop", ifBusy: .interrupt)
+        #expect(await first == nil)
+        let front = Agent("front", instructions: "Route.", tools: [.handoff(to: "back", description: "Helps.")])
+        try await cluster.restart(agents: [front, back])
+        _ = await second
+        let answer = try await chat.send("hello")
+        #expect(answer.contains("hello") && !answer.contains("forbidden"))
+    }
+
     struct Ticket: Codable, Hashable {
         var number: Int
     }

@@ -97,6 +97,9 @@ class ClusterCase(unittest.TestCase):
     def members(self):
         return self.cluster.get("/v1/cluster/members")["members"]
 
+    def status(self, name):
+        return next((member["status"] for member in self.members() if member["id"] == name), None)
+
     def metric(self, member, pattern):
         admin = re.findall(r"admin=(http://\S+)", self.log(member))[-1]
         with urllib.request.urlopen(f"{admin}/metrics", timeout=10) as answer:
@@ -131,6 +134,11 @@ class ScalingTests(ClusterCase):
             return {self.end(name)["steps"][0]["worker"] for name in jobs}
 
         eventually("four workers share a topic that had two partitions", lambda: len(used_workers()) == 4)
+        # A worker that was declared dead returns with a new generation, and its leases must be valid again.
+        added[0].send_signal(signal.SIGSTOP)
+        eventually("the paused worker is dead", lambda: self.status("extra-0") == "dead")
+        added[0].send_signal(signal.SIGCONT)
+        eventually("it is back", lambda: self.status("extra-0") == "alive" and len(used_workers()) == 4)
         prompts += [f"hold {number}" for number in range(20, 40)]
         names += [self.ask(prompt) for prompt in prompts[20:]]
         eventually("all calls are in flight", lambda: all(Server.asked[prompt] for prompt in prompts))
@@ -189,7 +197,15 @@ class CrashTests(ClusterCase):
             self.output(name)
         self.assertEqual([attempt for name, attempt in self.events("start") if name == poison], list("12345"))
         letters = self.cluster.get("/v1/dead-letters")
-        self.assertEqual([(letter["key"], letter["code"]) for letter in letters], [(poison, "poisonMessage")])
+        self.assertEqual([letter["code"] for letter in letters if letter["key"] == poison], ["poisonMessage"])
+
+    def test_a_series_of_poison_tasks_spares_long_tasks(self):
+        long = [self.start("RunJob", self.job("sleep", 200)) for _ in range(3)]
+        for _ in range(2):
+            self.assertEqual(self.end(self.start("RunJob", self.job("trap", 0.2)))["status"], "failed")
+        for name in long:
+            self.assertEqual(self.cluster.get(f"/v1/workflows/{name}")["status"], "running")
+            self.cluster.post(f"/v1/workflows/{name}/cancel", {})
 
     def test_an_activity_resumes_from_its_checkpoint(self):
         name = self.start("RunJob", self.job("pages", 0.3))
@@ -254,6 +270,7 @@ class IntegrationTests(ClusterCase):
             producer.produce("helpdesk.tickets", json.dumps({"number": number, "unknown": 1}), key)
         for value in (b"\xff not JSON", b'{"number": "seven"}', None):
             producer.produce("helpdesk.tickets", value, b"bad")
+        producer.produce("shop.visits", "intrusion", b"~acme~ada")
         for number in range(300):
             producer.produce("shop.visits", str(number), b"ada")
         producer.flush()
@@ -276,6 +293,13 @@ class IntegrationTests(ClusterCase):
             return len({letter["reason"] for letter in letters}) == 3
 
         eventually("the invalid records are dead letters", rejected)
+        producer.produce("shop.visits", "poison", b"trap")
+        producer.flush()
+
+        def rejected_keys():
+            return {letter["key"] for letter in self.cluster.get("/v1/dead-letters")}
+
+        eventually("the poison record is a dead letter", lambda: rejected_keys() == {"bad", "~acme~ada", "trap"}, 150)
 
     def test_queries_and_signal_with_start_over_http(self):
         body = {"workflow": "Limited", "input": {"customer": "c", "job": self.job("sleep", 0)}, "signal": "s"}

@@ -67,7 +67,7 @@ extension AgentRunner {
                 return .text(try await call.run(toolContext(nil)))
             }
             // A side effect must record its outcome, even if the conversation is cancelled.
-            try context.cancellation.close()
+            try context.cancellation.preventCancellation()
             let key = effect.key(in: Tenant(owning: context.workflowID))
             let run = EffectRun(
                 call: call, effect: effect,

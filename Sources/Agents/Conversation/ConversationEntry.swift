@@ -22,8 +22,8 @@ struct ConversationEntry: Codable, Sendable {
     var failureCause: String?
     /// For a failure, whether the messages that led to it must not be sent to a model again.
     var omitsTurn: Bool?
-    /// For an interruption, whether the agent's input middleware may not have seen the caller's messages.
-    var isUnreviewed: Bool?
+    /// For an interruption, the agent whose input middleware may not have seen the caller's messages.
+    var unreviewedBy: String?
     /// Whether only the model sees the entry, such as an invalid response and the request to correct it.
     var isModelOnly: Bool?
     /// Whether callers must not see the message's reasoning, because the output middleware has not checked it.
@@ -46,7 +46,7 @@ struct ConversationEntry: Codable, Sendable {
     var isUserMessage: Bool { message.role == .user && summarizedCount == nil && isModelOnly == nil }
 
     /// Whether the entry is a failure other than an interruption.
-    var isFault: Bool { failure != nil && failureCause != OrchestraError.Code.interrupted.rawValue }
+    var failedWithoutInterruption: Bool { failure != nil && failureCause != OrchestraError.Code.interrupted.rawValue }
 
     /// Whether callers see the entry as a message.
     var isVisible: Bool { failure == nil && summarizedCount == nil && isModelOnly == nil }

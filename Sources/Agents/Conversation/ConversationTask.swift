@@ -203,7 +203,9 @@ extension AgentContext {
             let run = workflowID + taskID.dropFirst(workflowID.count).drop { $0 != "@" }
             var entries = try await cluster.acrossTenants.conversationEntries(
                 count, in: workflowID, cache: transcripts.map { ($0, run) })
-            for index in entries.indices where reviewsInput && entries[index].isUnreviewed == true {
+            for index in entries.indices {
+                // Only the interrupted agent knows whether it has input middleware.
+                guard let name = entries[index].unreviewedBy, reviewsInput || name != agentName else { continue }
                 entries[index].omitsTurn = true
             }
             let context = ModelContext(entries)

@@ -60,7 +60,9 @@ struct ConversationTurn {
         } catch let error as OrchestraError {
             var failure = ConversationEntry(message: .assistant(""), replyTo: messageID, failure: error.message)
             failure.omitsTurn = mustOmitTurn(after: error) ? true : nil
-            failure.isUnreviewed = error.causeCode == .interrupted && inputReview == .unknown ? true : nil
+            if error.causeCode == .interrupted, inputReview == .unknown {
+                failure.unreviewedBy = conversation.activeAgent
+            }
             failure.decisions = transcript.decisions.isEmpty ? nil : transcript.decisions
             failure.failureCause = error.causeCode?.rawValue
             // After a handoff, the input of an omitted turn would otherwise remain next to the note about its tool

@@ -7,8 +7,9 @@ import OrchestraModels
 /// summary and the entries that the summary does not cover, with these exceptions:
 ///
 /// - Input appears as the middleware has changed it.
-/// - A failed turn is left out if its content may have caused the failure, or if the next turn failed too. If it has
-///   called tools, a note about those calls remains, because their effects have happened.
+/// - A failed turn is left out if its content may have caused the failure, or if the next turn failed too. An
+///   interrupted turn is left out only if the input middleware has not checked it. If an omitted turn has called tools,
+///   a note about those calls remains, because their effects have happened.
 /// - The current turn's user message is always included, even if a summary covers it.
 struct ModelContext {
     /// The reason to compact a conversation, which determines how much of it is summarized.
@@ -47,9 +48,10 @@ struct ModelContext {
         var all: [Item] = []
         for (number, end) in ends.enumerated() {
             let turn = ModelContext.items(in: entries[(number == 0 ? 0 : ends[number - 1] + 1)...end])
-            let didNextFail = ends.dropFirst(number + 1).first.map { entries[$0].isFault } ?? false
+            let didNextFail = ends.dropFirst(number + 1).first.map { entries[$0].failedWithoutInterruption } ?? false
             let isOmitted =
-                entries[end].failure != nil && (entries[end].omitsTurn == true || didNextFail && entries[end].isFault)
+                entries[end].failure != nil
+                && (entries[end].omitsTurn == true || didNextFail && entries[end].failedWithoutInterruption)
             all += isOmitted ? ModelContext.note(about: turn) : turn
         }
         let current = ModelContext.items(in: entries[turnStart...])

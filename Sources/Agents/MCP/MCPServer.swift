@@ -133,10 +133,10 @@ package actor MCPServer {
     // MARK: Sessions
 
     private func request(
-        _ method: String, _ parameters: [JSONValue.Member], name: String? = nil, timeout time: Duration = requestTimeout
+        _ method: String, _ parameters: [JSONValue.Member]
     ) async throws(OrchestraError) -> JSONValue {
         let session = try await session()
-        return try await MCPServer.request(method, parameters, name: name, timeout: time, session)
+        return try await MCPServer.request(method, parameters, timeout: MCPServer.requestTimeout, session)
     }
 
     private static func request(

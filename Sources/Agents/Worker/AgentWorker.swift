@@ -16,10 +16,10 @@ import Synchronization
 /// workflow accepts only one result. Invalid records become dead letters. If the broker or the schema registry is
 /// unavailable, the worker waits.
 ///
-/// A task that cannot run now does not wait in the worker, because it would block commits for its partition. The worker
-/// returns a retryable failure, and the workflow schedules the task again later. This happens if the model is
-/// unavailable or if this worker does not have the agent. During a deployment, the retry can reach a worker that has
-/// it.
+/// A task whose dependency is unavailable does not wait in the worker, because it would block commits for its
+/// partition. The worker returns a retryable failure, and the workflow schedules the task again later. This happens if
+/// the model is unavailable or if this worker does not have the agent. During a deployment, the retry can reach a
+/// worker that has it.
 ///
 /// After a crash or a rebalance, completed tasks that follow an unfinished task are delivered again. Before the worker
 /// runs a task that may be a redelivery, it asks the workflow whether it still needs the result.
@@ -87,7 +87,7 @@ package final class AgentWorker: Service {
         }
         do {
             try await withThrowingDiscardingTaskGroup { group in
-                for topic in Set(configuration.routes.filter { $0.deliver != nil }.map(\.topic)) {
+                for topic in Set(configuration.routes.filter { $0.prepare != nil }.map(\.topic)) {
                     let relay = TopicRelay(topic: topic, configuration: configuration, writer: writer, logger: logger)
                     group.addTask { await cancelWhenGracefulShutdown { await relay.run() } }
                 }

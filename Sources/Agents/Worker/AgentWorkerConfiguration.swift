@@ -43,12 +43,13 @@ package struct AgentWorkerConfiguration: Sendable {
     /// The id for static membership in the pool's consumer group. The default is the node id. It must be unique among
     /// live workers.
     ///
-    /// A worker that restarts with the same id regains its partitions immediately.
+    /// A worker that crashes and restarts with the same id regains its partitions immediately. A worker that stops
+    /// gracefully leaves the group.
     package var instanceID: String
     /// The time without heartbeats after which the group reassigns a worker's partitions. The default is 10 seconds.
     package var sessionTimeout: Duration
     /// The time that running tasks have to finish during graceful shutdown. The default is 10 seconds.
-    package var shutdownGrace: Duration
+    package var drainTimeout: Duration
     /// The time that running tasks have to finish when their partition is revoked. The default is 1 second.
     package var revocationGrace: Duration
     /// The minimum interval between offset commits. After a crash, tasks since the last commit are redelivered. The
@@ -64,7 +65,7 @@ package struct AgentWorkerConfiguration: Sendable {
     package init(
         nodeID: String, kafka: KafkaConfiguration, kernel: Kernel, concurrency: Int? = nil,
         instanceID: String? = nil,
-        sessionTimeout: Duration = .seconds(10), shutdownGrace: Duration = .seconds(10),
+        sessionTimeout: Duration = .seconds(10), drainTimeout: Duration = .seconds(10),
         revocationGrace: Duration = .seconds(1), commitInterval: Duration = .milliseconds(500),
         limits: TaskBoard.Limits = TaskBoard.Limits(), maximumResultSize: Int = 768 << 10
     ) {
@@ -74,7 +75,7 @@ package struct AgentWorkerConfiguration: Sendable {
         self.concurrency = concurrency
         self.instanceID = instanceID ?? nodeID
         self.sessionTimeout = sessionTimeout
-        self.shutdownGrace = shutdownGrace
+        self.drainTimeout = drainTimeout
         self.revocationGrace = revocationGrace
         self.commitInterval = commitInterval
         self.limits = limits
@@ -82,8 +83,9 @@ package struct AgentWorkerConfiguration: Sendable {
     }
 
     /// Returns the maximum number of concurrent tasks of an agent or activity.
-    package func concurrency(of agent: Agent) -> Int {
-        agent.concurrency ?? concurrency
-            ?? (agent.isActivity ? Self.defaultActivityConcurrency : Self.defaultConcurrency)
+    ///
+    /// - Parameter configured: The value of ``concurrency``.
+    package static func concurrency(of agent: Agent, configured: Int?) -> Int {
+        agent.concurrency ?? configured ?? (agent.isActivity ? defaultActivityConcurrency : defaultConcurrency)
     }
 }

@@ -79,7 +79,7 @@ package final class BlockingMonitor: Sendable {
 /// Each call creates a thread, so give the activity a `concurrency` that suits the machine. A thread cannot be
 /// cancelled. If the task is cancelled, this function still waits for the work to return.
 ///
-/// - Parameter work: The work.
+/// - Parameter work: A synchronous closure, which may block its thread.
 /// - Returns: The value that `work` returns.
 /// - Throws: Any error from `work`, or `CancellationError` if the task was cancelled before the work started.
 public func runBlocking<Value: Sendable>(_ work: @escaping @Sendable () throws -> Value) async throws -> Value {

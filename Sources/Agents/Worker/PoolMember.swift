@@ -45,7 +45,10 @@ final class PoolMember: Sendable {
         self.onChange = onChange
         growth = PartitionGrowth(configuration, logger: logger)
         dispatcher = TaskDispatcher(
-            limits: configuration.limits, agents: runner.execution.agents.mapValues(configuration.concurrency(of:)))
+            limits: configuration.limits,
+            agents: runner.execution.agents.mapValues {
+                AgentWorkerConfiguration.concurrency(of: $0, configured: configuration.concurrency)
+            })
     }
 
     /// Runs tasks until graceful shutdown. It then leaves the group, so that other workers take over the queued tasks,
@@ -66,6 +69,7 @@ final class PoolMember: Sendable {
                     services.addTask { await self.commitContinuously() }
                     services.addTask { await self.growth.run() }
                     services.addTask { await self.recordMetrics() }
+                    services.addTask { await self.configuration.leases?.renewContinuously() }
                 }
                 return false
             }
@@ -76,7 +80,7 @@ final class PoolMember: Sendable {
                 outcome = .failure(error)
             }
             dispatcher.close()
-            let deadline = ContinuousClock.now + configuration.shutdownGrace
+            let deadline = ContinuousClock.now + configuration.drainTimeout
             await leave()
             group.addTask {
                 try? await Task.sleep(until: deadline)
@@ -121,15 +125,26 @@ final class PoolMember: Sendable {
     }
 
     private func run(_ task: AgentTask, _ ticket: TaskBoard.Ticket) async throws(TaskAbandoned) -> TaskRunner.Output {
-        let observer: @Sendable () -> Void = { [dispatcher] in
+        let observer = RateLimitObserver { [dispatcher] in
             dispatcher.update { $0.recordRateLimit(of: ticket, at: .now) }
         }
-        let output = await RateLimitObserver.$notify.withValue(observer) {
-            try? await runner.run(task, from: ticket.record)
+        let output = await RateLimitObserver.$current.withValue(observer) {
+            await withTaskGroup(of: Void.self) { probation in
+                if ticket.isSuspect { probation.addTask { await self.endProbation(of: task, ticket) } }
+                defer { probation.cancelAll() }
+                return try? await runner.run(task, from: ticket.record)
+            }
         }
         if let output { return output }
         if task.workflow != nil { interrupted.withLock { $0.append(task) } }
         throw TaskAbandoned()
+    }
+
+    /// Clears a suspect that has run for longer than it did before the crashes, unless the task ends first.
+    private func endProbation(of task: AgentTask, _ ticket: TaskBoard.Ticket) async {
+        guard (try? await Task.sleep(for: ticket.probation)) != nil else { return }
+        await configuration.leases?.clearCrashes(of: task)
+        dispatcher.update { $0.endProbation(of: ticket) }
     }
 
     /// Tells workflows to retry the tasks that the drain timeout has interrupted, so that they do not count as crashes.
@@ -276,7 +291,7 @@ final class PoolMember: Sendable {
 
     /// Waits briefly for the running tasks of some partitions, or of all for `nil`, and renews the remaining leases.
     private func prepareHandoff(of partitions: [TopicPartition]?) async {
-        let deadline = ContinuousClock.now + min(configuration.revocationGrace, configuration.shutdownGrace)
+        let deadline = ContinuousClock.now + min(configuration.revocationGrace, configuration.drainTimeout)
         while dispatcher.read({ $0.isRunning(partitions) }), ContinuousClock.now < deadline, !Task.isCancelled {
             try? await Task.sleep(for: .milliseconds(5))
         }

@@ -12,7 +12,8 @@ import Foundation
 /// | 3 | √n of the n suspects with three crashes |
 /// | 4 | No other suspect |
 ///
-/// A task fails at its fifth crash. Tasks that are not suspects continue to run at all times.
+/// A task fails at its fifth crash. A suspect keeps its place in its group only for a *probation*, which is longer than
+/// it has run before the crashes. If it is still running after that, its crash count is reset.
 struct Quarantine<Element: Sendable>: Sendable {
     /// The number of crashes at which a task becomes a suspect.
     static var threshold: Int32 { 2 }
@@ -57,7 +58,7 @@ struct Quarantine<Element: Sendable>: Sendable {
         return nil
     }
 
-    /// Records that a suspect has stopped running.
+    /// Records that a suspect has stopped running or has passed its probation.
     mutating func finish(crashes: Int32) { levels[index(crashes)].running -= 1 }
 
     /// Removes and returns all waiting suspects.

@@ -49,13 +49,20 @@ package struct TaskBoard: Sendable {
         fileprivate var generation = 0
 
         fileprivate var crashes: Int32 { task?.crashes ?? 0 }
-        fileprivate var isSuspect: Bool { crashes >= Quarantine<Ticket>.threshold }
+        var isSuspect: Bool { crashes >= Quarantine<Ticket>.threshold }
+        /// The time after which a suspect has proved harmless. The margin grows with each attempt, so that a wrong
+        /// estimate cannot clear a poison task again and again.
+        var probation: Duration {
+            .milliseconds(task?.crashMilliseconds ?? 0) + .seconds(task?.attempts ?? 0)
+        }
     }
 
     /// What a dequeued record is doing.
     enum Phase {
         /// The record occupies one of its agent's slots.
         case active
+        /// The record occupies one of its agent's slots and a place in the quarantine.
+        case probation
         /// The result is waiting for the broker's acknowledgement.
         case writing
         /// The record is waiting for another worker that has started its task.
@@ -81,6 +88,8 @@ package struct TaskBoard: Sendable {
     static let maximumUnwritten = 8
     /// The number of slots for records that belong to no agent of this worker.
     private static let otherSlots = 256
+    /// The longest probation for which all other tasks are held back.
+    private static let longestHold = Duration.seconds(20)
     /// The size up to which an input is always kept in memory, in bytes.
     private static let smallInput = 512
 
@@ -98,6 +107,8 @@ package struct TaskBoard: Sendable {
     private(set) var lanes: [String?: Lane]
     private var quarantine = Quarantine<Ticket>()
     private var assignment = 0
+    /// Whether a suspect is making its last attempt, during which no other task starts.
+    private var isHoldingTasks = false
     private var waitingBytes = 0
     private var isFull = false
     /// The phases of the dequeued records by offset, including those of revoked partitions.
@@ -189,13 +200,16 @@ package struct TaskBoard: Sendable {
     ///
     /// - Parameter agent: The agent's name, or `nil` for the records that belong to no agent of this worker.
     package mutating func dequeue(for agent: String? = nil) -> Ticket? {
-        guard lanes[agent]?.hasFreeSlot == true,
+        guard !isHoldingTasks, lanes[agent]?.hasFreeSlot == true,
             var ticket = quarantine.start(where: { $0.agent == agent }) ?? lanes[agent]?.queue.popFirst()
         else { return nil }
         waitingBytes -= TaskBoard.size(ticket)
         lanes[agent]?.active += 1
         ticket.generation = lanes[agent]?.limit.generation ?? 0
-        running[ticket.record.topicPartition, default: [:]][ticket.record.offset] = .active
+        running[ticket.record.topicPartition, default: [:]][ticket.record.offset] =
+            ticket.isSuspect ? .probation : .active
+        isHoldingTasks =
+            ticket.crashes >= Quarantine<Ticket>.maximumCrashes - 1 && ticket.probation <= TaskBoard.longestHold
         return ticket
     }
 
@@ -204,15 +218,25 @@ package struct TaskBoard: Sendable {
         let (place, offset) = (ticket.record.topicPartition, ticket.record.offset)
         switch running[place]?[offset] {
         case nil: return
-        case .active:
+        case .probation:
+            endProbation(of: ticket)
             lanes[ticket.agent]?.active -= 1
-            if ticket.isSuspect { quarantine.finish(crashes: ticket.crashes) }
+        case .active: lanes[ticket.agent]?.active -= 1
         case .writing: lanes[ticket.agent]?.writing -= 1
         case .observing: break
         }
         if phase == .writing { lanes[ticket.agent]?.writing += 1 }
         running[place]?[offset] = phase
         if running[place]?.isEmpty == true { running[place] = nil }
+    }
+
+    /// Frees a suspect's place in the quarantine. The record keeps its slot.
+    mutating func endProbation(of ticket: Ticket) {
+        let (place, offset) = (ticket.record.topicPartition, ticket.record.offset)
+        guard running[place]?[offset] == .probation else { return }
+        running[place]?[offset] = .active
+        quarantine.finish(crashes: ticket.crashes)
+        isHoldingTasks = false
     }
 
     /// Lowers the concurrency of a record's agent, because a provider has answered with a rate limit error.

@@ -101,7 +101,7 @@ package struct TaskExecution: Sendable {
         var context = AgentContext(
             taskID: task.taskId, workflowID: task.workflowId, workflow: task.workflow, input: task.input,
             attempt: Int(task.attempts) + 1, kernel: kernel, deadline: deadline, caller: caller, cluster: cluster)
-        (context.servers, context.transcripts) = (servers, transcripts)
+        (context.servers, context.transcripts, context.agentName) = (servers, transcripts, agent.name)
         do {
             let output = try await withSpan(
                 "invoke_agent \(agent.name)", context: .traced(by: task.traceParent), ofKind: .consumer
@@ -219,17 +219,17 @@ extension Agent {
 private struct TaskTimedOut: Error {}
 private struct TaskNotNeeded: Error {}
 
-/// Decides whether a task is cancelled or starts a side effect that must finish, whichever is requested first.
+/// Resolves the race between cancelling a task and starting a side effect. The first request wins.
 final class CancellationGate: Sendable {
     private let isCancelled = Mutex<Bool?>(nil)
 
-    /// Returns whether the task may be cancelled.
+    /// Marks the task as cancelled unless a side effect has started, and returns whether it is cancelled.
     func cancel() -> Bool { decide(isCancelled: true) }
 
     /// Keeps the workflow from cancelling the task from now on. The deadline still applies.
     ///
     /// - Throws: `CancellationError` if the task is already being cancelled.
-    func close() throws { if decide(isCancelled: false) { throw CancellationError() } }
+    func preventCancellation() throws { if decide(isCancelled: false) { throw CancellationError() } }
 
     private func decide(isCancelled request: Bool) -> Bool {
         isCancelled.withLock { decision in

@@ -5,7 +5,10 @@ import OrchestraRecords
 import OrchestraWorkflows
 import Synchronization
 
-/// Ensures that only one live worker runs each attempt of a task, even if its partition moves.
+/// Prevents two live workers from running the same attempt of a workflow's task when its partition moves.
+///
+/// Tasks of other grains have no leases. If a silo cannot be reached, a task that is not costly runs without a lease,
+/// so it can run twice.
 ///
 /// A worker takes a *lease* in ``TaskStarts`` before it runs a task. A lease names the worker's process, and is valid
 /// for as long as gossip reports that process as alive, so it has no timeout. A worker that finds another lease waits
@@ -14,41 +17,36 @@ import Synchronization
 ///
 /// ``TaskStarts`` loses its state when its silo stops. Two rules cover that case:
 ///
-/// - A worker registers its running tasks again before it gives up a partition.
+/// - A worker registers its running tasks again every few seconds, and before it gives up a partition.
 /// - A worker also stores its lease in the workflow if the record may be a redelivery. Crashes are therefore counted
 ///   even if the silo runs in the same process.
 package final class TaskLeases: Sendable {
-    /// Returns whether a worker's process is alive, or `nil` if this node has not heard of that process.
-    package typealias Liveness = @Sendable (_ worker: String, _ generation: Int64) async -> Bool?
-
-    enum Claim {
-        /// This worker may run the task. The input is included if the ticket lacks it.
-        case granted(input: String?)
-        /// The task was started earlier, under this lease.
-        case held(lease: String)
-        case notNeeded
-    }
+    /// Returns whether a worker's process is alive, or `nil` if that is uncertain because gossip has not reported the
+    /// process or may still revive it.
+    package typealias Liveness = @Sendable (_ worker: String, _ startTime: Int64) async -> Bool?
 
     private typealias Start = TaskStarts.Register.Start
 
     /// The timeout for registering a start. A new task runs without a lease after it.
     private static let timeout = Duration.seconds(1)
     private static let livenessInterval = Duration.milliseconds(500)
-    /// The time after which a process that gossip has not reported counts as dead.
-    private static let gossipDelay = Duration.seconds(3)
+    /// The time after which a process whose state is uncertain counts as dead.
+    private static let gossipDelay = Duration.seconds(2)
+    private static let renewalInterval = Duration.seconds(3)
 
     private let cluster: OrchestraClient
     private let worker: String
-    private let generation: Int64
+    private let startTime: Int64
     private let isAlive: Liveness
     /// The running tasks by offset, under the keys of their grains.
     private let running = Mutex<[String: [Int64: Start]]>([:])
 
     /// Creates the leases of one worker process.
     ///
-    /// - Parameter generation: The generation with which the process takes part in gossip.
-    package init(cluster: OrchestraClient, worker: String, generation: Int64, isAlive: @escaping Liveness) {
-        (self.cluster, self.worker, self.generation, self.isAlive) = (cluster, worker, generation, isAlive)
+    /// - Parameter startTime: The time at which the process started, in milliseconds since 1970, as it reports it in
+    ///   gossip.
+    package init(cluster: OrchestraClient, worker: String, startTime: Int64, isAlive: @escaping Liveness) {
+        (self.cluster, self.worker, self.startTime, self.isAlive) = (cluster, worker, startTime, isAlive)
     }
 
     private static func key(of record: ConsumedRecord) -> String {
@@ -61,16 +59,19 @@ package final class TaskLeases: Sendable {
             ($0 ^ UInt32($1)) &* 0x0100_0193
         }
         return Start(
-            offset: ticket.record.offset, hash: Int64(hash), lease: "\(generation) \(ticket.assignment) \(worker)")
+            offset: ticket.record.offset, hash: Int64(hash), lease: "\(startTime) \(ticket.assignment) \(worker)")
     }
 
     /// Returns the name of the worker that has a lease.
     static func worker(of lease: String) -> String { String(lease.split(separator: " ", maxSplits: 2).last ?? "") }
 
+    /// Returns the time at which the process with a lease started, in milliseconds since 1970.
+    static func startTime(of lease: String) -> Int64 { Int64(lease.prefix { $0 != " " }) ?? 0 }
+
     /// Tries to take the lease of a task.
     ///
     /// - Returns: The outcome, or `nil` if it is unknown because a silo cannot be reached.
-    func claim(_ ticket: TaskBoard.Ticket, _ task: AgentTask) async -> Claim? {
+    func claim(_ ticket: TaskBoard.Ticket, _ task: AgentTask) async -> ClaimTask.Reply? {
         let start = start(of: ticket, task)
         let first = await register([start], key: TaskLeases.key(of: ticket.record))?.first
         if let first, first != start.lease { return .held(lease: first) }
@@ -78,12 +79,7 @@ package final class TaskLeases: Sendable {
         guard ticket.mayBeRedelivery || ticket.needsInput else { return .granted(input: nil) }
         let claim = ClaimTask(
             task: task.taskId, attempts: task.attempts, lease: start.lease, needsInput: ticket.needsInput)
-        return switch try? await cluster.grain(WorkflowGrain.self, key: task.workflowId).send(claim) {
-        case .granted(let input): .granted(input: input)
-        case .held(let lease): .held(lease: lease)
-        case .notNeeded: .notNeeded
-        case nil: nil
-        }
+        return try? await cluster.grain(WorkflowGrain.self, key: task.workflowId).send(claim)
     }
 
     /// Remembers a task that is about to run, so that ``renew()`` includes it.
@@ -110,6 +106,17 @@ package final class TaskLeases: Sendable {
         }
     }
 
+    /// Registers all running tasks every few seconds, until the task is cancelled.
+    func renewContinuously() async {
+        while (try? await Task.sleep(for: TaskLeases.renewalInterval)) != nil { await renew() }
+    }
+
+    /// Resets the crash count of a running task. If the workflow cannot be reached, the count stays.
+    func clearCrashes(of task: AgentTask) async {
+        _ = try? await cluster.grain(WorkflowGrain.self, key: task.workflowId)
+            .send(ClearCrashes(task: task.taskId, attempts: task.attempts))
+    }
+
     private func register(_ starts: [Start], key: String) async -> [String]? {
         try? await cluster.grain(TaskStarts.self, key: key)
             .send(TaskStarts.Register(starts: starts), timeout: TaskLeases.timeout)
@@ -117,44 +124,48 @@ package final class TaskLeases: Sendable {
 
     /// Waits until a task is no longer needed or the process with its lease has died.
     ///
-    /// - Returns: Whether the process died while the workflow still needed the task.
-    func waitForHolder(of lease: String, _ task: AgentTask) async throws -> Bool {
-        try await withThrowingTaskGroup(of: Bool.self) { group in
+    /// - Returns: The number of earlier crashes if the process died, or `nil` if the task is no longer needed.
+    func waitForHolder(of lease: String, _ task: AgentTask) async throws -> Int32? {
+        try await withThrowingTaskGroup(of: Int32?.self) { group in
             defer { group.cancelAll() }
             group.addTask {
                 try await self.cluster.waitUntilNotNeeded(task)
-                return false
+                return nil
             }
             group.addTask {
                 while true {
                     try await self.waitForDeath(of: lease)
                     // A worker that cannot reach the workflow may be the isolated one, so it reports nothing.
-                    let query = AwaitsTask(task: task.taskId, attempts: task.attempts)
+                    let query = GetCrashCount(task: task.taskId, attempts: task.attempts)
                     let reply = try? await self.cluster.grain(WorkflowGrain.self, key: task.workflowId).query(query)
                     if let reply { return reply.value }
                     try await Task.sleep(for: TaskLeases.livenessInterval)
                 }
             }
-            return try await group.next() ?? false
+            return try await group.next() ?? nil
         }
     }
 
     private func waitForDeath(of lease: String) async throws {
-        let (name, start) = (TaskLeases.worker(of: lease), ContinuousClock.now)
-        let generation = Int64(lease.prefix { $0 != " " }) ?? 0
+        var lastSeen = ContinuousClock.now
         // Membership publishes changes of silos only, so workers are polled.
-        while await isAlive(name, generation) ?? (ContinuousClock.now < start + TaskLeases.gossipDelay) {
+        while true {
+            switch await isAlive(TaskLeases.worker(of: lease), TaskLeases.startTime(of: lease)) {
+            case true: lastSeen = .now
+            case false: return
+            case nil: if lastSeen + TaskLeases.gossipDelay <= .now { return }
+            }
             try await Task.sleep(for: TaskLeases.livenessInterval)
         }
     }
 }
 
 extension OrchestraClient {
-    /// Waits until a task's workflow no longer needs this attempt, or until a minute after the task's deadline.
+    /// Waits until a task's workflow no longer needs this attempt, or until the task has expired.
     func waitUntilNotNeeded(_ task: AgentTask) async throws {
         let workflow = try grain(WorkflowGrain.self, key: task.workflowId)
         let query = AwaitsTask(task: task.taskId, attempts: task.attempts, waits: true)
-        while task.deadline.advanced(by: .seconds(60)) > .now {
+        while !task.hasExpired {
             do throws(OrchestraError) {
                 if try await !workflow.query(query, timeout: .seconds(30)).value { return }
             } catch  where error.code == .deadlineExceeded {
@@ -165,4 +176,12 @@ extension OrchestraClient {
             try await Task.sleep(for: .milliseconds(500))
         }
     }
+}
+
+extension AgentTask {
+    /// Whether the deadline passed so long ago that clock skew cannot explain it.
+    ///
+    /// Workflows enforce their own deadlines, so such tasks are skipped without a query. A new consumer group can read
+    /// several days of them.
+    var hasExpired: Bool { deadline.advanced(by: .seconds(60)) <= .now }
 }

@@ -5,6 +5,7 @@ import OrchestraCore
 import OrchestraEventLog
 import OrchestraGrains
 import OrchestraRecords
+import OrchestraWorkflows
 import ServiceLifecycle
 import Synchronization
 
@@ -52,7 +53,7 @@ struct TaskRunner: Sendable {
         guard let leases = configuration.leases, task.workflow != nil else { return .run(task) }
         var claim = await leases.claim(ticket, task)
         while claim == nil, ticket.needsInput || isCostly(task) {
-            guard !hasExpired(task) else { return .skip }
+            guard !task.hasExpired else { return .skip }
             try await TaskAbandoned.sleep(for: TaskRunner.retryDelay)
             claim = await leases.claim(ticket, task)
         }
@@ -83,15 +84,21 @@ struct TaskRunner: Sendable {
     /// - Returns: The report of that worker's crash, or `nil` if the workflow no longer needs this attempt.
     /// - Throws: ``TaskAbandoned`` if this worker is stopping.
     func observe(_ task: AgentTask, from record: ConsumedRecord, lease: String) async throws(TaskAbandoned) -> Output? {
-        let didCrash = try? await cancelWhenGracefulShutdown {
-            try await configuration.leases?.waitForHolder(of: lease, task) ?? false
+        let crashes: Int32?
+        do {
+            crashes = try await cancelWhenGracefulShutdown {
+                try await configuration.leases?.waitForHolder(of: lease, task)
+            }
+        } catch {
+            throw TaskAbandoned()
         }
-        guard let didCrash else { throw TaskAbandoned() }
-        guard didCrash else { return nil }
+        guard let crashes else { return nil }
         let (worker, maximum) = (TaskLeases.worker(of: lease), Quarantine<AgentTask>.maximumCrashes)
         var result = execution.interruptedResult(task, "The worker \(worker) crashed during the attempt.")
         (result.worker, result.errorCode) = (worker, OrchestraError.Code.workerCrashed.rawValue)
-        guard task.crashes >= maximum - 1 else { return (result, nil) }
+        // The attempt cannot have started before its task or its process.
+        result.startedAt = max(task.createdAt, Timestamp(millisecondsSinceEpoch: TaskLeases.startTime(of: lease)))
+        guard crashes >= maximum - 1 else { return (result, nil) }
         let code = OrchestraError.Code.poisonMessage.rawValue
         let reason =
             "The task \(task.taskId) of \"\(task.agent)\" has crashed its worker \(maximum) times. Check the log of the "
@@ -152,7 +159,7 @@ struct TaskRunner: Sendable {
 
     /// Returns whether a task that may be a redelivery should run.
     private func isAwaited(_ task: AgentTask) async -> Bool {
-        while !hasExpired(task) {
+        while !task.hasExpired {
             if let isAwaited = await configuration.isAwaited(task) { return isAwaited }
             guard isCostly(task) else { return true }
             do { try await Task.sleep(for: TaskRunner.retryDelay) } catch { return true }
@@ -163,10 +170,6 @@ struct TaskRunner: Sendable {
     /// Whether a task must wait while its workflow cannot be reached. For a cheap task, a duplicate run is better than
     /// a delay.
     private func isCostly(_ task: AgentTask) -> Bool { execution.agents[task.agent]?.isCostly == true }
-
-    /// Workflows enforce their own deadlines, so expired tasks are skipped without a query. A new consumer group can
-    /// read several days of them.
-    private func hasExpired(_ task: AgentTask) -> Bool { task.deadline.advanced(by: .seconds(60)) <= .now }
 
     private func deadLetter(_ record: ConsumedRecord, code: String, reason: String, attempts: Int32) -> DeadLetter {
         DeadLetter(record, code: code, reason: reason, attempts: attempts, node: configuration.nodeID)

@@ -1,7 +1,7 @@
 import Logging
-import OrchestraCore
+package import OrchestraCore
 import OrchestraEventLog
-import OrchestraGrains
+package import OrchestraGrains
 import OrchestraRecords
 import OrchestraWorkflows
 
@@ -15,6 +15,11 @@ struct TopicRelay: Sendable {
         .unavailable, .overloaded, .outcomeUnknown, .deadlineExceeded, .notOwner, .circuitOpen,
     ]
     private static let batchSize = 256
+    /// The number of workers that a single record may crash before it becomes a dead letter.
+    private static let maximumCrashes = 2
+
+    /// The outcome of each of the topic's routes for one record.
+    private typealias Plan = (record: ConsumedRecord, deliveries: [Result<TopicRoute.Delivery?, any Error>])
 
     let topic: String
     let configuration: AgentWorkerConfiguration
@@ -61,38 +66,76 @@ struct TopicRelay: Sendable {
 
     /// Delivers the records of each key in order, and those of different keys concurrently.
     private func deliver(_ records: [ConsumedRecord]) async throws {
-        let sequences = Dictionary(grouping: records, by: \.key)
+        var plans: [Plan] = []
+        for (place, records) in Dictionary(grouping: records, by: \.topicPartition) {
+            plans += await countingCrashes("\(place)") { crashes in
+                guard crashes > 0 else { return records.map(plan) }
+                var plans: [Plan] = []
+                for record in records { plans.append(await planAlone(record)) }
+                return plans
+            }
+        }
         try await withThrowingDiscardingTaskGroup { group in
-            for (key, records) in sequences {
-                for sequence in key == nil ? records.map({ [$0] }) : [records] {
-                    group.addTask { for record in sequence { try await deliver(record) } }
+            for (key, plans) in Dictionary(grouping: plans, by: \.record.key) {
+                for sequence in key == nil ? plans.map({ [$0] }) : [plans] {
+                    group.addTask { for plan in sequence { try await deliver(plan) } }
                 }
             }
         }
     }
 
-    private func deliver(_ record: ConsumedRecord) async throws(TaskAbandoned) {
+    /// Runs the application's closures for a record.
+    private func plan(_ record: ConsumedRecord) -> Plan {
         guard let value = record.value else {
-            return try await reject(record, OrchestraError(.invalidArgument, "The record has no value."))
+            return (record, [.failure(OrchestraError(.invalidArgument, "The record has no value."))])
         }
         // The timestamp distinguishes the records of a recreated topic. The id must fit into a request id.
         let place = "\(record.topicPartition.partition)-\(record.offset)-\(record.timestamp.millisecondsSinceEpoch)"
-        let encoded = TopicRecord(
-            id: "\(topic.prefix(70))-\(place)", keyBytes: record.key.map(Array.init), value: value,
-            timestamp: record.timestamp)
+        let routes = configuration.routes.filter { $0.topic == topic }.compactMap(\.prepare)
+        let deliveries = routes.enumerated().map { index, prepare in
+            let encoded = TopicRecord(
+                id: "\(topic.prefix(70))-\(place)\(index == 0 ? "" : "-\(index)")",
+                keyBytes: record.key.map(Array.init),
+                value: value, timestamp: record.timestamp)
+            return Result { try prepare(encoded) }
+        }
+        return (record, deliveries)
+    }
+
+    /// Plans a record of a batch that has crashed a worker, unless this record has proved to be the cause.
+    private func planAlone(_ record: ConsumedRecord) async -> Plan {
+        await countingCrashes("\(record.topicPartition)@\(record.offset)") { crashes in
+            guard crashes >= TopicRelay.maximumCrashes else { return plan(record) }
+            let reason = "The route's closure has crashed its worker \(crashes) times for this record."
+            return (record, [.failure(OrchestraError(.poisonMessage, reason))])
+        }
+    }
+
+    /// Runs `body` with the number of earlier runs under this key that never returned. It is 0 if no silo responds.
+    private func countingCrashes<Value>(_ key: String, _ body: (Int) async -> Value) async -> Value {
+        let counter = try? configuration.cluster.grain(CrashCounter.self, key: key)
+        let value = await body((try? await counter?.send(CrashCounter.Enter())) ?? 0)
+        _ = try? await counter?.send(CrashCounter.Leave())
+        return value
+    }
+
+    private func deliver(_ plan: Plan) async throws(TaskAbandoned) {
         let cluster = configuration.cluster.acting(as: configuration.serviceIdentity, in: nil)
-        for case let deliver? in configuration.routes.filter({ $0.topic == topic }).map(\.deliver) {
+        for delivery in plan.deliveries {
             var backoff = Backoff()
             while true {
                 do {
-                    try await deliver(encoded, cluster)
+                    try await delivery.get()?(cluster)
                     break
-                } catch let error as OrchestraError where TopicRelay.transientErrors.contains(error.code) {
-                    try await backoff.wait()
                 } catch {
                     guard !Task.isCancelled else { throw TaskAbandoned() }
-                    try await reject(record, error)
-                    break
+                    guard case .success = delivery, let code = (error as? OrchestraError)?.code,
+                        TopicRelay.transientErrors.contains(code)
+                    else {
+                        try await reject(plan.record, error)
+                        break
+                    }
+                    try await backoff.wait()
                 }
             }
         }
@@ -108,5 +151,34 @@ struct TopicRelay: Sendable {
                 record, code: Topics.undeliverableCode, reason: failure.message, attempts: 1, node: configuration.nodeID
             ),
             key: record.key)
+    }
+}
+
+/// Counts how often a worker has entered a piece of application code without leaving it.
+package struct CrashCounter: InMemoryGrain {
+    package static let type: GrainType = "crash-counter"
+
+    /// The reply is the number of earlier entries since the last ``Leave``.
+    struct Enter: GrainCommand {
+        typealias Reply = Int
+    }
+
+    struct Leave: GrainCommand {
+        typealias Reply = NoReply
+    }
+
+    private var entries = 0
+
+    package init() {}
+
+    package static let handlers = Handlers<Self> {
+        Command(Enter.self) { counter, _, _ in
+            counter.entries += 1
+            return counter.entries - 1
+        }
+        Command(Leave.self) { _, _, turn in
+            turn.deleteState()
+            return NoReply()
+        }
     }
 }

@@ -206,9 +206,9 @@ struct DoctorCommand: ApplicationCommand {
             findings.append(
                 Finding(
                     .warning,
-                    "The pool \(pool) has \(workers) workers, but \(name) has \(count) partitions, so some are idle.",
+                    "The pool \(pool) has \(workers) workers, but \(name) has \(count) partitions, so a worker is idle.",
                     PartitionGrowth.nextStep(topic: name, count: Int32(clamping: workers))
-                        + ". If a grain consumes this topic, its count cannot change. Use another pool instead."))
+                        + ". If a grain consumes this topic, do not add partitions. Use another pool instead."))
         }
         return findings
     }

@@ -35,13 +35,16 @@ struct ActionEndpoint: Sendable {
         let members = ["workflow", "input", "signal", "value"]
         return try await bodies.members(members, request, context, mayBeLarge: true) { body in
             guard let name = try body.text("workflow"), let input = body["input"].map({ Payload($0) }),
-                let signal = try body.text("signal"), DeliverSignal.isName(signal),
-                id.utf8.count <= TriggerEndpoint.maximumIDLength
+                let signal = try body.text("signal")
             else {
+                throw Problem.invalid("\"workflow\", \"input\" or \"signal\" is missing.", "Include all three members.")
+            }
+            guard DeliverSignal.isName(signal) else {
+                throw Problem.invalid("The signal's name is invalid.", "Use a name of 1 to 200 bytes.")
+            }
+            guard id.utf8.count <= TriggerEndpoint.maximumIDLength else {
                 throw Problem.invalid(
-                    "\"workflow\", \"input\" or \"signal\" is missing, or the signal's name or the id is too long.",
-                    "Use a signal name of 1 to 200 bytes and an id of at most \(TriggerEndpoint.maximumIDLength) bytes."
-                )
+                    "The workflow id is too long.", "Use at most \(TriggerEndpoint.maximumIDLength) bytes.")
             }
             let value = Payload(body["value"] ?? .string(""))
             context.audit?.note(["name": name, "signal": signal])

@@ -148,7 +148,7 @@ struct KafkaEndpoint: Sendable {
         guard letter.code != Topics.undeliverableCode else {
             throw Problem(
                 .conflict, "conflict",
-                "The record belongs to the external topic \(letter.topic), whose other consumers would receive a copy.",
+                "The record cannot be sent again, because other consumers of \(letter.topic) would get a duplicate.",
                 nextStep:
                     "Start the workflow or send the command yourself, or ask the producer to send the record again.")
         }

@@ -18,6 +18,8 @@ package struct ClusterMembers: Codable, Sendable, Equatable {
         package var since: Date
         /// The version of the program that the member runs.
         package var version: String?
+        /// For a worker, its first generation, which is the time at which its process started.
+        package var startTime: Int64?
         /// The member's recent CPU usage as a share of its available cores, from 0 (idle) to 255 (all cores busy).
         ///
         /// The value can be stale, because members rate-limit load updates and delay changes of less than 10% of the
@@ -74,6 +76,8 @@ package struct ClusterMembers: Codable, Sendable, Equatable {
 extension ClusterMembers.Member {
     /// The label that carries the program's version.
     static let versionLabel = "version"
+    /// The label that carries a worker's start time.
+    static let startTimeLabel = "start"
 
     fileprivate init(_ record: MemberRecord, since: Date) {
         id = record.id.name
@@ -85,6 +89,7 @@ extension ClusterMembers.Member {
         role = "\(description.role)"
         address = "\(description.address)"
         version = description.labels.first { $0.name == Self.versionLabel }?.value
+        startTime = description.labels.first { $0.name == Self.startTimeLabel }.flatMap { Int64($0.value) }
         load = description.load
         weight = description.weight
     }

@@ -95,10 +95,13 @@ package final class MembershipService: Service {
         }
         let seedList = await SeedList(configuration, advertised: advertised)
         let seeds = try await seedList.seeds(logger: logger)
-        let labels: [MemberDescription.Label] =
+        var labels: [MemberDescription.Label] =
             configuration.version.isEmpty
             ? [] : [.init(name: ClusterMembers.Member.versionLabel, value: String(configuration.version.prefix(60)))]
         let identity = network.identity
+        if identity.role == .agent {
+            labels.append(.init(name: ClusterMembers.Member.startTimeLabel, value: "\(identity.generation)"))
+        }
         let membership = Membership(
             id: NodeID(identity.nodeID), generation: UInt64(clamping: identity.generation),
             description: MemberDescription(

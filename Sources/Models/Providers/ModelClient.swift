@@ -161,7 +161,7 @@ public final class ModelClient: ChatCompletion {
             } catch {
                 failure = (error as? HTTPError).map(ModelError.init) ?? .wrapping(error, in: "Reading the response")
             }
-            if failure.code == .rateLimited { RateLimitObserver.notify?() }
+            if failure.code == .rateLimited { RateLimitObserver.current?.notify() }
             guard !reader.hasDelivered else { throw failure }
             try await attempts.wait(after: failure)
         }

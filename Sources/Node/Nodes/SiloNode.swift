@@ -38,7 +38,7 @@ extension Node {
         configuration.acceptsInputGaps = context.configuration[ConfigurationKeys.siloInputGaps] == "accept"
         configuration.limits.idleTime = context.configuration[ConfigurationKeys.siloIdleTime]
         configuration.limits.quotas = TenantQuotas(context.configuration)
-        configuration.limits.externalTopics = Set(application.topics.filter { $0.deliver == nil }.map(\.topic))
+        configuration.limits.externalTopics = Set(application.topics.filter { $0.prepare == nil }.map(\.topic))
         configuration.serviceIdentity = context.serviceIdentity
         let workflows = try WorkflowCatalog(
             application.workflows, agents: application.agents.routes,
@@ -51,7 +51,8 @@ extension Node {
             nodeID: context.nodeID, membership: membership.service, partitionCount: configuration.partitionCount)
         let silo = try Silo(
             configuration,
-            grains: workflows.hosting([AccessKeys.self, BlobStoreRegistry.self, TaskStarts.self] + application.grains),
+            grains: workflows.hosting(
+                [AccessKeys.self, BlobStoreRegistry.self, TaskStarts.self, CrashCounter.self] + application.grains),
             codec: context.makeCodec(http: http),
             network: silos,
             leaving: { isLeaving in

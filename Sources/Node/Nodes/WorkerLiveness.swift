@@ -12,15 +12,18 @@ actor WorkerLiveness {
 
     init(_ membership: MembershipService) { self.membership = membership }
 
-    /// Returns whether the process is alive, or `nil` if this node has not heard of it.
-    func isAlive(_ worker: String, generation: Int64) async -> Bool? {
+    /// Returns whether the process is alive, or `nil` if gossip has not reported it or reports it as dead.
+    ///
+    /// A process that was wrongly declared dead returns with a new generation, so only its start time identifies it.
+    func isAlive(_ worker: String, startTime: Int64) async -> Bool? {
         if expiry <= .now {
             expiry = .now + WorkerLiveness.cacheLifetime
             if let current = try? await membership.members().members {
                 members = Dictionary(current.map { ($0.id, $0) }) { $0.generation > $1.generation ? $0 : $1 }
             }
         }
-        guard let member = members[worker], member.generation >= generation else { return nil }
-        return member.generation == generation && ["alive", "suspect"].contains(member.status)
+        guard let member = members[worker], let known = member.startTime, known >= startTime else { return nil }
+        guard known == startTime else { return false }
+        return ["alive", "suspect"].contains(member.status) ? true : nil
     }
 }

@@ -17,7 +17,7 @@ extension Node {
         let concurrency = context.configuration.optional(ConfigurationKeys.agentConcurrency)
         // The agents' concurrency is the only limit on model calls. A task can make several requests at once.
         let slots = agents.reduce(0) {
-            $0 + ($1.concurrency ?? concurrency ?? AgentWorkerConfiguration.defaultConcurrency)
+            $0 + AgentWorkerConfiguration.concurrency(of: $1, configured: concurrency)
         }
         let http = HTTPClient(HTTPClient.Configuration(maximumConcurrentRequests: 4 * slots + 1_024))
         let generation = try context.nextGeneration()
@@ -50,10 +50,10 @@ extension Node {
         configuration.cluster = client
         configuration.isAwaited = { await owners.isAwaited($0) }
         let liveness = WorkerLiveness(membership.service)
-        configuration.leases = TaskLeases(cluster: client, worker: context.nodeID, generation: generation) {
-            await liveness.isAlive($0, generation: $1)
+        configuration.leases = TaskLeases(cluster: client, worker: context.nodeID, startTime: generation) {
+            await liveness.isAlive($0, startTime: $1)
         }
-        configuration.shutdownGrace = context.drainTimeout
+        configuration.drainTimeout = context.drainTimeout
         configuration.mayAddPartitions = !application.consumes(pool.topic)
         if pool == .default { configuration.routes = application.topics }
         configuration.serviceIdentity = context.serviceIdentity

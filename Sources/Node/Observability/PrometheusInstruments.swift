@@ -49,8 +49,8 @@ final class PrometheusGauge: PrometheusInstrument, MeterHandler, RecorderHandler
 
 /// A histogram with fixed buckets, a total count and a sum.
 final class PrometheusHistogram: PrometheusInstrument, RecorderHandler, CoreMetrics.TimerHandler {
-    /// The bucket bounds for durations, from half a millisecond to ten seconds.
-    static let seconds = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10]
+    /// The bucket bounds for durations, from half a millisecond to five minutes.
+    static let seconds = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300]
     /// The bucket bounds for all other values, in powers of four.
     static let sizes: [Double] = [1, 4, 16, 64, 256, 1_024, 4_096, 16_384, 65_536]
 

@@ -1,5 +1,5 @@
 import OrchestraCore
-import OrchestraGrains
+package import OrchestraGrains
 
 /// The query with which a worker checks whether a workflow still needs a task.
 package struct AwaitsTask: GrainQuery {
@@ -39,6 +39,26 @@ package struct ClaimTask: GrainCommand {
     package init(task: String, attempts: Int32, lease: String, needsInput: Bool) {
         (self.task, self.attempts, self.lease, self.needsInput) = (task, attempts, lease, needsInput)
     }
+}
+
+/// The query for the number of crashes that count against a task. The reply is `nil` if the attempt is not needed.
+package struct GetCrashCount: GrainQuery {
+    package typealias Reply = Int32?
+
+    var task: String
+    var attempts: Int32
+
+    package init(task: String, attempts: Int32) { (self.task, self.attempts) = (task, attempts) }
+}
+
+/// The command that resets the crash count of a task that has proved harmless.
+package struct ClearCrashes: GrainCommand {
+    package typealias Reply = NoReply
+
+    var task: String
+    var attempts: Int32
+
+    package init(task: String, attempts: Int32) { (self.task, self.attempts) = (task, attempts) }
 }
 
 /// The command with which a running activity stores a progress message or a checkpoint.

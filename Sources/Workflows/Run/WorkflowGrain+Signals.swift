@@ -9,6 +9,8 @@ extension WorkflowGrain {
     var isBehind: Bool { state.execution.suspension != nil || state.execution.checkAt != nil }
 
     /// Completes a step that waits for the signal, or stores the signal for a later step.
+    ///
+    /// If a conversation is busy, the signal's ``BusyPolicy`` can instead reject it or interrupt the pending steps.
     mutating func receive(_ signal: DeliverSignal, _ turn: inout Turn) async throws {
         try authorize(turn.identity, to: .change, turn.key)
         guard state.status == .running else {
@@ -22,7 +24,7 @@ extension WorkflowGrain {
         if ifBusy == .reject, isAnswering || hasUnread {
             throw OrchestraError(
                 .conflict, "The conversation \"\(turn.key)\" is still answering an earlier message.",
-                nextStep: "Send the message again after the answer, or let it queue or interrupt.")
+                nextStep: "Send the message again after the answer, or set ifBusy to queue or interrupt.")
         }
         if ifBusy == .interrupt, isAnswering, state.execution.cancelledAt == nil {
             try storeUnread(signal, &turn)

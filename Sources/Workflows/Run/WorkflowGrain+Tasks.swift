@@ -26,7 +26,7 @@ extension WorkflowGrain {
                 attemptsLeft: policy.attemptsLeft(afterFailures: Int(step.failures)),
                 countsOutages: policy.countsOutages,
                 nonRetryableErrors: policy.nonRetryableErrors.map(\.rawValue).sorted(), priority: state.priority,
-                fairnessKey: state.fairnessKey, crashes: step.crashes),
+                fairnessKey: state.fairnessKey, crashes: step.crashes, crashMilliseconds: step.crashMilliseconds),
             to: .agentTasks(for: turn.workflows.agents[request.target]?.pool ?? .default), key: turn.key)
     }
 
@@ -71,17 +71,24 @@ extension WorkflowGrain {
         let room = min(1_000, turn.environment.limits.maximumStateSize / 8 / pendingSteps.count)
         updateStep(step.number) { step in
             (step.attempts, step.failures, step.retryAt) = (result.attempts, failures, retryAt)
-            if isCrash { step.crashes += 1 }
+            if isCrash {
+                let time = max(result.finishedAt.duration(since: result.startedAt).wholeMilliseconds, 0)
+                step.crashMilliseconds = step.crashes == 0 ? time : min(step.crashMilliseconds, time)
+                step.crashes += 1
+            }
             step.lastFailure = reason.truncated(toBytes: room)
         }
         try scheduleCheck(&turn)
     }
 
+    /// Returns the step of a task, or `nil` if the step has ended or the attempt has been replaced.
+    func pendingStep(ofTask id: String, attempts: Int32, _ key: String) -> PendingStep? {
+        step(ofTask: id, key).flatMap(pendingStep).flatMap { $0.attempts <= attempts ? $0 : nil }
+    }
+
     /// Records which worker runs an attempt, unless another worker has started it.
     mutating func grant(_ claim: ClaimTask, _ turn: Turn) throws -> ClaimTask.Reply {
-        guard let step = step(ofTask: claim.task, turn.key).flatMap(pendingStep), step.attempts <= claim.attempts else {
-            return .notNeeded
-        }
+        guard let step = pendingStep(ofTask: claim.task, attempts: claim.attempts, turn.key) else { return .notNeeded }
         if let lease = step.lease, lease != claim.lease { return .held(lease: lease) }
         // Leases must fit into the state. Without one, a crash is only detected if the silo remembers the start.
         if pendingSteps.count <= WorkflowGrain.maximumLeases { updateStep(step.number) { $0.lease = claim.lease } }
@@ -90,9 +97,7 @@ extension WorkflowGrain {
 
     /// Stores an activity's progress. A report from an attempt that was replaced or cancelled is ignored.
     mutating func store(_ report: ReportProgress, _ key: String) throws(OrchestraError) {
-        guard let step = step(ofTask: report.task, key).flatMap(pendingStep), step.attempts == report.attempts else {
-            return
-        }
+        guard let step = pendingStep(ofTask: report.task, attempts: report.attempts, key) else { return }
         updateStep(step.number) { step in
             // An activity that makes progress between crashes is not a poison task.
             if let checkpoint = report.checkpoint, checkpoint != step.checkpoint { step.crashes = 0 }
@@ -102,7 +107,7 @@ extension WorkflowGrain {
         guard size <= WorkflowGrain.maximumProgressBytes else {
             throw OrchestraError(
                 .tooLarge,
-                "The workflow's checkpoints would have \(size) bytes, and the limit is "
+                "The workflow's checkpoints and progress messages would have \(size) bytes, and the limit is "
                     + "\(WorkflowGrain.maximumProgressBytes).",
                 nextStep: "Store a position, such as an index, instead of the data.")
         }

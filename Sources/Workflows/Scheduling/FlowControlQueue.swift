@@ -48,7 +48,7 @@ extension OrchestraClient {
     public func flowControlQueues(
         of workflow: String? = nil, limit: Int = 50, after: String? = nil, timeout: Duration = .seconds(10)
     ) async throws(OrchestraError) -> FlowControlQueueList {
-        var wanted = GrainSearch(FlowQueue.type, query: FlowQueue.Describe.name, limit: limit)
+        var wanted = GrainSearch(FlowControlGrain.type, query: FlowControlGrain.Describe.name, limit: limit)
         wanted.name = workflow
         let (queues, next, isIncomplete) = try await search(wanted, FlowControlQueue?.self, after, timeout)
         return FlowControlQueueList(queues: queues.compactMap(\.self), next: next, isIncomplete: isIncomplete)
@@ -62,6 +62,8 @@ extension OrchestraClient {
     /// - Returns: The queue, or `nil` if the key is not in use.
     /// - Throws: `OrchestraError` if the cluster cannot be reached.
     public func flowControlQueue(of workflow: String, key: String) async throws(OrchestraError) -> FlowControlQueue? {
-        try await grain(FlowQueue.self, key: FlowQueue.key(of: workflow, key)).query(FlowQueue.Describe()).value
+        try await grain(FlowControlGrain.self, key: FlowControlGrain.key(of: workflow, key)).query(
+            FlowControlGrain.Describe()
+        ).value
     }
 }

@@ -67,11 +67,11 @@ public struct FlowControl: Codable, Sendable, Hashable {
 
     /// The key that the limits apply to.
     public var key: String
-    /// The maximum number of workflows that run at the same time.
+    /// The maximum number of workflows that run at the same time, or `nil` for no limit.
     public var concurrency: Int?
-    /// The maximum rate at which workflows start.
+    /// The maximum rate at which workflows start, or `nil` for no limit.
     public var rate: Rate?
-    /// The time for which a workflow waits for a later workflow to replace it.
+    /// The delay during which a later workflow with the same key replaces this one, or `nil` for no delay.
     public var debounce: Duration?
 
     /// Creates limits. If a value is out of range, the workflow fails with `invalidArgument`.
@@ -86,7 +86,7 @@ public struct FlowControl: Codable, Sendable, Hashable {
         (self.key, self.concurrency, self.rate, self.debounce) = (key, concurrency, rate, debounce)
     }
 
-    /// Checks the ranges, which keep the state of a ``FlowQueue`` within its size limit.
+    /// Checks the ranges, which keep the state of a ``FlowControlGrain`` within its size limit.
     fileprivate func validate() throws(OrchestraError) {
         let periods = Duration.milliseconds(1)...Duration.days(365)
         let rules = [

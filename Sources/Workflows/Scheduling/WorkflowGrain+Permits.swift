@@ -2,13 +2,14 @@ import OrchestraCore
 import OrchestraGrains
 import OrchestraRecords
 
-/// The command with which a ``FlowQueue`` lets a workflow start, or tells it that a later workflow has replaced it.
+/// The command with which a ``FlowControlGrain`` lets a workflow start, or tells it that a later workflow has replaced
+/// it.
 struct PermitDecision: GrainCommand {
     typealias Reply = NoReply
 
     /// The key of the queue's grain.
     var queue: String
-    var ticket: String
+    var permitID: String
     var isGranted: Bool
 }
 
@@ -17,20 +18,23 @@ extension WorkflowGrain {
     mutating func requestPermit(_ request: StepRequest, _ turn: inout Turn) throws {
         var limits = try Payload(text: request.input ?? "", isJSON: true).decode(FlowControl.self)
         let permit = FlowPermit(
-            queue: FlowQueue.key(of: state.workflow, limits.key), ticket: taskID(ofStep: request.number, turn.key))
+            queue: FlowControlGrain.key(of: state.workflow, limits.key),
+            permitID: taskID(ofStep: request.number, turn.key))
         limits.key = limits.key.truncated(toBytes: 1_000)
         try turn.tell(
-            FlowQueue.Acquire(ticket: permit.ticket, workflow: state.workflow, limits: limits), to: FlowQueue.type,
+            FlowControlGrain.Acquire(permitID: permit.permitID, workflow: state.workflow, limits: limits),
+            to: FlowControlGrain.type,
             key: permit.queue)
         state.permit = permit
     }
 
     mutating func receive(_ decision: PermitDecision, _ turn: inout Turn) async throws {
-        guard state.permit?.ticket == decision.ticket, let number = step(ofTask: decision.ticket, turn.key) else {
+        guard state.permit?.permitID == decision.permitID, let number = step(ofTask: decision.permitID, turn.key) else {
             // The request was withdrawn. The queue may not have remembered that, so the permit is returned.
             guard decision.isGranted else { return }
             try turn.tell(
-                FlowQueue.Release(ticket: decision.ticket, isWaiting: false), to: FlowQueue.type, key: decision.queue)
+                FlowControlGrain.Release(permitID: decision.permitID, isWaiting: false), to: FlowControlGrain.type,
+                key: decision.queue)
             return
         }
         guard decision.isGranted else {
@@ -45,7 +49,8 @@ extension WorkflowGrain {
     mutating func releasePermit(_ turn: inout Turn) throws {
         guard let permit = state.permit.take() else { return }
         try turn.tell(
-            FlowQueue.Release(ticket: permit.ticket, isWaiting: !permit.isGranted), to: FlowQueue.type,
+            FlowControlGrain.Release(permitID: permit.permitID, isWaiting: !permit.isGranted),
+            to: FlowControlGrain.type,
             key: permit.queue)
     }
 }

@@ -211,7 +211,7 @@ struct AgentWorkerTests {
                 }
             }
             var configuration = cluster.configuration()
-            configuration.shutdownGrace = .milliseconds(100)
+            configuration.drainTimeout = .milliseconds(100)
             try await cluster.send((0..<20).map { cluster.task("w\($0)") }, partition: 2)
             try await cluster.withWorker(configuration, [agent(hangsOn: "w5")]) { _ in _ = try await cluster.results(19)
             }
@@ -242,7 +242,7 @@ struct AgentWorkerTests {
                 }
             }
             var configuration = cluster.configuration()
-            configuration.shutdownGrace = .milliseconds(100)
+            configuration.drainTimeout = .milliseconds(100)
             let tasks = (0..<20).map { cluster.task("w\($0)") }
             try await cluster.send(tasks, partition: 2)
             try await cluster.withWorker(configuration, [agent("first", hangsOn: ["w10"])]) { _ in

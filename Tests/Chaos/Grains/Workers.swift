@@ -9,7 +9,8 @@ enum Workers {
         .startWorkflow(
             from: Triage.tickets, id: { "ticket-\($0.value.number)" }, workflow: { Triage(ticket: $0.value) }),
         .sendCommand(from: ExternalTopic(bytes: "shop.visits"), to: Visits.self) { record in
-            (record.key ?? "anonymous", Visits.Add(text: String(decoding: record.value, as: UTF8.self)))
+            if record.key == "trap" { kill(getpid(), SIGKILL) }
+            return (record.key ?? "anonymous", Visits.Add(text: String(decoding: record.value, as: UTF8.self)))
         },
         .publish(to: Triage.verdicts),
     ]

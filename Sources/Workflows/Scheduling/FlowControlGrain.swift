@@ -8,25 +8,25 @@ import OrchestraRecords
 /// transaction in which it ends, however it ends. These commands take effect exactly once, so a crash cannot leak a
 /// permit and permits need no timeout.
 ///
-/// A *ticket* identifies one request. It has the form of a task id, `workflow/step@run`.
-struct FlowQueue: Grain {
-    static let type: GrainType = "flow-queue"
+/// A *permit id* identifies one request for a permit. It has the form of a task id, `workflow/step@run`.
+struct FlowControlGrain: Grain {
+    static let type: GrainType = "flow-control"
 
-    /// The tickets in the order of their arrival. Those before `state.head` have been processed.
-    private static let tickets = DurableList<String>("tickets")
+    /// The permit ids in the order of their arrival. Those before `state.head` have been processed.
+    private static let permitIDs = DurableList<String>("waiting")
     private static let reminder = "advance"
     private static let grantsPerTurn = 500
-    /// The number of withdrawn tickets that are remembered. Further tickets are granted and then released.
+    /// The number of withdrawn permit ids that are remembered. Further permit ids are granted and then released.
     private static let maximumWithdrawn = 500
-    /// The number of processed tickets at which a short queue is rewritten without them.
+    /// The number of processed permit ids at which a short queue is rewritten without them.
     private static let compactionThreshold = 2_000
 
-    private var state = FlowQueueState()
+    private var state = FlowControlState()
 
     /// Requests a permit.
     struct Acquire: GrainCommand {
         typealias Reply = NoReply
-        var ticket: String
+        var permitID: String
         /// The name of the workflow's type.
         var workflow: String
         var limits: FlowControl
@@ -35,7 +35,7 @@ struct FlowQueue: Grain {
     /// Returns a permit, or withdraws a request that is still waiting.
     struct Release: GrainCommand {
         typealias Reply = NoReply
-        var ticket: String
+        var permitID: String
         var isWaiting: Bool
     }
 
@@ -43,12 +43,12 @@ struct FlowQueue: Grain {
         typealias Reply = FlowControlQueue?
     }
 
-    static var stateFormat: StateFormat<FlowQueue> {
-        .avro(FlowQueueState.self, load: { FlowQueue(state: $0) }, save: { $0.state }, listing: { $0.listing })
+    static var stateFormat: StateFormat<FlowControlGrain> {
+        .avro(FlowControlState.self, load: { FlowControlGrain(state: $0) }, save: { $0.state }, listing: { $0.listing })
     }
 
     static let handlers = Handlers<Self> {
-        tickets
+        permitIDs
         Command(Acquire.self) { queue, acquire, turn in
             try queue.add(acquire, &turn)
             try queue.advance(&turn)
@@ -60,7 +60,7 @@ struct FlowQueue: Grain {
             return NoReply()
         }
         Reminder(reminder) { queue, turn in try queue.advance(&turn) }
-        QueryHandler(Describe.self, reading: tickets) { queue, _, context in try queue.description(context.elements) }
+        QueryHandler(Describe.self, reading: permitIDs) { queue, _, context in try queue.description(context.elements) }
     }
 
     /// Returns the grain's key within its tenant. It is a digest, because a flow control key can be any text.
@@ -68,8 +68,8 @@ struct FlowQueue: Grain {
         StepRequest.digest(of: "\(workflow)\0\(key)".utf8)
     }
 
-    private static func workflowID(of ticket: String) -> String {
-        String(ticket[..<(ticket.utf8.lastIndex(of: UInt8(ascii: "/")) ?? ticket.endIndex)])
+    private static func workflowID(of permitID: String) -> String {
+        String(permitID[..<(permitID.utf8.lastIndex(of: UInt8(ascii: "/")) ?? permitID.endIndex)])
     }
 
     private mutating func add(_ request: Acquire, _ turn: inout Turn) throws {
@@ -79,36 +79,36 @@ struct FlowQueue: Grain {
         state.rateCount = limits.rate.map { Int32(clamping: $0.count) }
         state.ratePeriod = limits.rate?.period.wholeMilliseconds ?? 0
         try endDebounceIfDue(&turn)
-        guard let delay = limits.debounce else { return try enqueue(request.ticket, &turn) }
+        guard let delay = limits.debounce else { return try enqueue(request.permitID, &turn) }
         if let earlier = state.debounced { try decide(earlier, isGranted: false, &turn) }
-        (state.debounced, state.debouncedUntil) = (request.ticket, now + delay.wholeMilliseconds)
+        (state.debounced, state.debouncedUntil) = (request.permitID, now + delay.wholeMilliseconds)
     }
 
     private mutating func remove(_ release: Release) {
-        if let index = state.running.firstIndex(of: release.ticket) {
+        if let index = state.running.firstIndex(of: release.permitID) {
             state.running.remove(at: index)
-        } else if state.debounced == release.ticket {
+        } else if state.debounced == release.permitID {
             state.debounced = nil
-        } else if release.isWaiting, state.withdrawn.count < FlowQueue.maximumWithdrawn {
-            state.withdrawn.append(release.ticket)
+        } else if release.isWaiting, state.withdrawn.count < FlowControlGrain.maximumWithdrawn {
+            state.withdrawn.append(release.permitID)
         }
     }
 
-    private mutating func enqueue(_ ticket: String, _ turn: inout Turn) throws {
-        state.length = Int32(try turn.append(ticket, to: FlowQueue.tickets) + 1)
+    private mutating func enqueue(_ permitID: String, _ turn: inout Turn) throws {
+        state.length = Int32(try turn.append(permitID, to: FlowControlGrain.permitIDs) + 1)
     }
 
     private mutating func endDebounceIfDue(_ turn: inout Turn) throws {
-        guard state.debouncedUntil <= turn.now.millisecondsSinceEpoch, let ticket = state.debounced.take() else {
+        guard state.debouncedUntil <= turn.now.millisecondsSinceEpoch, let permitID = state.debounced.take() else {
             return
         }
-        try enqueue(ticket, &turn)
+        try enqueue(permitID, &turn)
     }
 
-    private func decide(_ ticket: String, isGranted: Bool, _ turn: inout Turn) throws {
+    private func decide(_ permitID: String, isGranted: Bool, _ turn: inout Turn) throws {
         try turn.tell(
-            PermitDecision(queue: turn.key, ticket: ticket, isGranted: isGranted), to: WorkflowGrain.type,
-            key: FlowQueue.workflowID(of: ticket), acrossTenants: true)
+            PermitDecision(queue: turn.key, permitID: permitID, isGranted: isGranted), to: WorkflowGrain.type,
+            key: FlowControlGrain.workflowID(of: permitID), acrossTenants: true)
     }
 
     private var hasFreePermit: Bool { state.running.count < state.concurrency ?? .max }
@@ -119,16 +119,16 @@ struct FlowQueue: Grain {
         let (now, period) = (turn.now.millisecondsSinceEpoch, state.ratePeriod)
         try endDebounceIfDue(&turn)
         state.starts.removeAll { $0 + period <= now }
-        for _ in 0..<FlowQueue.grantsPerTurn {
-            guard hasFreePermit, isBelowRate, let ticket = try waitingTickets(limit: 1, turn).first else { break }
+        for _ in 0..<FlowControlGrain.grantsPerTurn {
+            guard hasFreePermit, isBelowRate, let permitID = try waitingIDs(limit: 1, turn).first else { break }
             state.head += 1
-            if let index = state.withdrawn.firstIndex(of: ticket) {
+            if let index = state.withdrawn.firstIndex(of: permitID) {
                 state.withdrawn.remove(at: index)
                 continue
             }
-            if state.concurrency != nil { state.running.append(ticket) }
+            if state.concurrency != nil { state.running.append(permitID) }
             if state.rateCount != nil { state.starts.append(now) }
-            try decide(ticket, isGranted: true, &turn)
+            try decide(permitID, isGranted: true, &turn)
         }
         try compact(&turn)
         var times = state.debounced == nil ? [] : [state.debouncedUntil]
@@ -139,27 +139,27 @@ struct FlowQueue: Grain {
             times.append(isBelowRate ? now : state.starts[0] + period)
         }
         if let next = times.min() {
-            try turn.schedule(FlowQueue.reminder, at: Timestamp(millisecondsSinceEpoch: next))
+            try turn.schedule(FlowControlGrain.reminder, at: Timestamp(millisecondsSinceEpoch: next))
         } else if state.running.isEmpty {
             turn.deleteState()
         }
     }
 
-    private func waitingTickets(limit: Int, _ turn: Turn) throws -> [String] {
-        try turn.readElements(ofList: FlowQueue.tickets.name, from: Int(state.head), limit: limit).elements
+    private func waitingIDs(limit: Int, _ turn: Turn) throws -> [String] {
+        try turn.readElements(ofList: FlowControlGrain.permitIDs.name, from: Int(state.head), limit: limit).elements
             .map { try MessageCoding.decode(String.self, from: $0) }
     }
 
-    /// Removes the processed tickets from the list if few tickets are waiting.
+    /// Removes the processed permit ids from the list if few permit ids are waiting.
     private mutating func compact(_ turn: inout Turn) throws {
-        let (count, threshold) = (Int(state.length - state.head), FlowQueue.compactionThreshold)
+        let (count, threshold) = (Int(state.length - state.head), FlowControlGrain.compactionThreshold)
         if count == 0 { state.withdrawn = [] }
         guard state.head > 0, count == 0 || state.head >= threshold && count <= threshold / 2 else { return }
-        let waiting = try waitingTickets(limit: count, turn)
+        let waiting = try waitingIDs(limit: count, turn)
         guard waiting.count == count else { return }
-        turn.removeAll(from: FlowQueue.tickets)
+        turn.removeAll(from: FlowControlGrain.permitIDs)
         (state.head, state.length) = (0, 0)
-        for ticket in waiting { try enqueue(ticket, &turn) }
+        for permitID in waiting { try enqueue(permitID, &turn) }
     }
 
     private var listing: GrainListing {
@@ -175,8 +175,8 @@ struct FlowQueue: Grain {
             .map { try MessageCoding.decode(String.self, from: $0) }.filter { !withdrawn.contains($0) }
         let debounced = state.debounced.map { [$0] } ?? []
         return FlowControlQueue(
-            workflow: state.workflow, key: state.key, running: state.running.map(FlowQueue.workflowID),
-            waiting: (queued + debounced).prefix(limit).map(FlowQueue.workflowID),
+            workflow: state.workflow, key: state.key, running: state.running.map(FlowControlGrain.workflowID),
+            waiting: (queued + debounced).prefix(limit).map(FlowControlGrain.workflowID),
             waitingCount: max(Int(state.length - state.head) - withdrawn.count, queued.count) + debounced.count)
     }
 }
