@@ -159,6 +159,12 @@ public struct WorkflowGrain: Grain {
 
     private func snapshot(_ context: QueryContext, untilFinished: Bool) throws -> WorkflowSnapshot {
         try authorize(context.caller, to: .read, context.grain.key)
+        // A waiting query runs after every commit, so the common case avoids building the snapshot.
+        if untilFinished, state.status == .running, state.execution.suspension == nil,
+            state.execution.pauseReason == nil
+        {
+            throw QueryNotReady()
+        }
         let snapshot = WorkflowSnapshot(workflowID: context.grain.key, state: storedState)
         // A caller who waits for a suspended workflow must learn that it is suspended.
         if untilFinished, !snapshot.isFinished, snapshot.status != .suspended { throw QueryNotReady() }

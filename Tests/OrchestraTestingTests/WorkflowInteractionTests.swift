@@ -110,7 +110,7 @@ import Testing
     @Test func anInterruptedMessageThatMiddlewareHasNotSeenReachesNoModel() async throws {
         let (events, continuation) = AsyncStream.makeStream(of: Void.self)
         let model = ScriptedModel(answering: { request in
-            guard request.tools.isEmpty else { return ScriptedModel.calling(request.tools[0].name, "{}") }
+            guard request.tools.isEmpty else { return .calling(request.tools[0].name, "{}") }
             return .assistant(request.messages.map(\.content).joined(separator: ","))
         })
         let back = Agent("back", instructions: "Help.")
@@ -124,11 +124,12 @@ import Testing
         let chat = try await cluster.client.conversation("chat", with: "front")
         async let first: String? = try? chat.send("forbidden")
         _ = await events.first { _ in true }
-        async let second: String? = try? chat.send("stop", ifBusy: .interrupt)
+        let second = Task { try await chat.send("stop", ifBusy: .interrupt) }
         #expect(await first == nil)
+        second.cancel()
+        _ = await second.result
         let front = Agent("front", instructions: "Route.", tools: [.handoff(to: "back", description: "Helps.")])
         try await cluster.restart(agents: [front, back])
-        _ = await second
         let answer = try await chat.send("hello")
         #expect(answer.contains("hello") && !answer.contains("forbidden"))
     }

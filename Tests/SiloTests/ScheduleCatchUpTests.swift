@@ -20,7 +20,7 @@ import Testing
             try await desk.until { $0.waiting == ["time 1"] }
             clock.advance(.hours(5))
             let next = clock.wall.advanced(by: .seconds(1_800))
-            try await eventually("the schedule waits for the next hour", desk) {
+            try await eventually("the schedule waits for the next hour") {
                 try desk.state.execution.pendingSteps.map(\.dueAt) == [next]
             }
             let kinds = try await desk.document()["steps"]?.arrayValue?.compactMap { $0["kind"]?.stringValue }

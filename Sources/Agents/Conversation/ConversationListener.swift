@@ -3,7 +3,7 @@ import OrchestraGrains
 import OrchestraModels
 import OrchestraWorkflows
 
-/// Follows a conversation until one message is answered. It reads the transcript and, if it reports live events, the
+/// Follows a conversation until one message is answered. It reads the transcript and, if there is an event handler, the
 /// token stream.
 struct ConversationListener: Sendable {
     typealias EventHandler = @Sendable (ConversationEvent) async throws -> Void
@@ -18,25 +18,22 @@ struct ConversationListener: Sendable {
     private let stream: GrainReference<TokenStream>
     private let end: ContinuousClock.Instant
     private let onEvent: EventHandler?
-    /// Whether events are reported as they happen. Otherwise, they are derived from the transcript alone.
-    private let isLive: Bool
     private let includesReasoning: Bool
     private let blobs: TenantBlobs
 
     init(
         _ cluster: OrchestraClient, _ id: String, until end: ContinuousClock.Instant, includesReasoning: Bool,
-        isLive: Bool, onEvent: EventHandler?
+        onEvent: EventHandler?
     ) throws(OrchestraError) {
         stream = try cluster.grain(TokenStream.self, key: id)
         workflow = try cluster.grain(WorkflowGrain.self, key: id)
         blobs = cluster.blobs(of: workflow.id.key)
-        self.isLive = isLive
         (self.end, self.includesReasoning, self.onEvent) = (end, includesReasoning, onEvent)
     }
 
-    /// Subscribes to the token stream if the listener is live. Call this method before sending the message.
+    /// Subscribes to the token stream if there is an event handler. Call this method before sending the message.
     func subscribe() async throws(OrchestraError) {
-        if isLive { _ = try await stream.send(TokenStream.Subscribe()) }
+        if onEvent != nil { _ = try await stream.send(TokenStream.Subscribe()) }
     }
 
     /// Returns the current number of transcript entries.
@@ -63,7 +60,7 @@ struct ConversationListener: Sendable {
                     continuation.finish(throwing: error)
                 }
             }
-            if isLive {
+            if onEvent != nil {
                 group.addTask { await self.readTokenStream { continuation.yield(.chunk($0)) } }
                 group.addTask { await self.renewSubscription() }
                 group.addTask {
@@ -102,6 +99,44 @@ struct ConversationListener: Sendable {
                 }
             }
             throw CancellationError()
+        }
+    }
+
+    /// Waits until the workflow has ended, and only then reads the transcript and reports its events.
+    ///
+    /// This costs two calls, whereas following a conversation costs several calls for each of its steps.
+    ///
+    /// - Returns: The same as ``answer(to:from:)``, or `nil` if the workflow has ended without an answer.
+    func answerAfterEnd(to message: String, from first: Int) async throws -> (
+        entry: ConversationEntry, usage: TokenUsage
+    )? {
+        try await waitForEnd()
+        var merger = EventMerger(next: first, includesReasoning: includesReasoning)
+        var (usage, next): (TokenUsage?, Int?) = (nil, first)
+        while let index = next {
+            let page = try await workflow.elements(of: ConversationEntry.list, from: index, timeout: .seconds(30)).page
+            for entry in try await blobs.loadingMessages(of: page.elements, limit: .max) {
+                for event in merger.apply(entry) { try await onEvent?(event) }
+                usage = usage + entry.usage
+                if entry.replyTo == message { return (entry, usage ?? TokenUsage(inputTokens: 0, outputTokens: 0)) }
+            }
+            next = page.next
+        }
+        return nil
+    }
+
+    private func waitForEnd() async throws(OrchestraError) {
+        var version: UInt64?
+        while true {
+            do throws(OrchestraError) {
+                let status = try await workflow.query(
+                    GetStatus(untilFinished: true), timeout: min(end - .now, .seconds(30)), newerThan: version)
+                if status.value.isFinished { return }
+                // The conversation is suspended, and answers after it is resumed.
+                version = status.version
+            } catch {
+                guard error.code == .deadlineExceeded, ContinuousClock.now < end, !Task.isCancelled else { throw error }
+            }
         }
     }
 

@@ -96,7 +96,7 @@ public struct ConversationReference: Sendable {
         let end = ContinuousClock.now + time
         let name = message ?? UUID().uuidString.lowercased()
         let listener = try ConversationListener(
-            cluster, id, until: end, includesReasoning: includesReasoning, isLive: onEvent != nil, onEvent: onEvent)
+            cluster, id, until: end, includesReasoning: includesReasoning, onEvent: onEvent)
         try await listener.subscribe()
         let count = try await listener.entryCount()
         let entries = message == nil ? [] : try await cluster.conversationEntries(count, in: id)
@@ -160,7 +160,7 @@ extension OrchestraClient {
     ///   - id: The workflow's id. A second call with the same id and input receives the same answer.
     ///   - time: The maximum time to wait.
     ///   - includesReasoning: Whether events include the model's reasoning.
-    ///   - isLive: Whether text is streamed as the model writes it. Otherwise only whole messages are reported.
+    ///   - isLive: Whether events are reported as they happen. Otherwise they are reported after the answer.
     ///   - onEvent: A closure that receives the events in order.
     /// - Returns: The token usage of the answer.
     /// - Throws: ``OrchestraError``, or any error from `onEvent`.
@@ -170,15 +170,23 @@ extension OrchestraClient {
         onEvent: @escaping @Sendable (ConversationEvent) async throws -> Void
     ) async throws -> TokenUsage {
         let listener = try ConversationListener(
-            self, id, until: .now + time, includesReasoning: includesReasoning, isLive: isLive, onEvent: onEvent)
-        try await listener.subscribe()
-        try await start(conversation, id: id)
-        return try await whileRunning(id) {
-            // Skip the history and the input, because the caller already has them.
-            let (entry, usage) = try await listener.answer(to: id, from: conversation.sanitizedHistory.count + 1)
-            _ = try entry.answer()
-            return usage
+            self, id, until: .now + time, includesReasoning: includesReasoning, onEvent: onEvent)
+        if isLive { try await listener.subscribe() }
+        let workflow = try await start(conversation, id: id)
+        // Skip the history and the input, because the caller already has them.
+        let first = conversation.sanitizedHistory.count + 1
+        let answer =
+            if isLive {
+                try await whileRunning(id) { Optional(try await listener.answer(to: id, from: first)) }
+            } else {
+                try await listener.answerAfterEnd(to: id, from: first)
+            }
+        guard let (entry, usage) = answer else {
+            _ = try await workflow.result()
+            throw OrchestraError(.internalError, "The conversation \"\(id)\" has completed without an answer.")
         }
+        _ = try entry.answer()
+        return usage
     }
 
     /// Runs an operation for as long as the conversation is running.

@@ -47,6 +47,7 @@ struct Quarantine<Element: Sendable>: Sendable {
 
     /// Removes a suspect that may start now and satisfies a predicate.
     mutating func start(where isIncluded: (Element) -> Bool) -> Element? {
+        guard count > 0 else { return nil }
         let last = levels.count - 1
         let candidates =
             levels[last].isEmpty ? 0..<last : levels.allSatisfy { $0.running == 0 } ? last..<last + 1 : 0..<0

@@ -71,7 +71,7 @@ package struct TaskBoard: Sendable {
 
     /// The queue and the slots of one agent.
     struct Lane {
-        fileprivate(set) var queue = FairQueue<Ticket>()
+        fileprivate var queue = FairQueue<Ticket>()
         fileprivate(set) var limit: AdaptiveLimit
         fileprivate(set) var active = 0
         fileprivate var writing = 0
@@ -109,6 +109,8 @@ package struct TaskBoard: Sendable {
     private var assignment = 0
     /// Whether a suspect is making its last attempt, during which no other task starts.
     private var isHoldingTasks = false
+    /// The number of queued records of each agent that has any, including its suspects.
+    private var backlog: [String?: Int] = [:]
     private var waitingBytes = 0
     private var isFull = false
     /// The phases of the dequeued records by offset, including those of revoked partitions.
@@ -123,7 +125,10 @@ package struct TaskBoard: Sendable {
         for (agent, concurrency) in agents { lanes[agent] = Lane(limit: AdaptiveLimit(maximum: concurrency)) }
     }
 
-    package var waitingCount: Int { lanes.values.reduce(quarantine.count) { $0 + $1.queue.count } }
+    package var waitingCount: Int { backlog.values.reduce(0, +) }
+
+    /// The agents that have queued records.
+    var agentsWithBacklog: [String?] { Array(backlog.keys) }
 
     /// Starts tracking newly assigned partitions.
     package mutating func assign(_ assigned: [TopicPartition]) {
@@ -138,7 +143,7 @@ package struct TaskBoard: Sendable {
         for agent in lanes.keys {
             while let ticket = lanes[agent]?.queue.popFirst() { tickets.append(ticket) }
         }
-        waitingBytes = 0
+        (backlog, waitingBytes) = ([:], 0)
         for ticket in tickets where !revoked.contains(ticket.record.topicPartition) { enqueue(ticket) }
     }
 
@@ -181,6 +186,7 @@ package struct TaskBoard: Sendable {
 
     private mutating func enqueue(_ ticket: Ticket) {
         waitingBytes += TaskBoard.size(ticket)
+        backlog[ticket.agent, default: 0] += 1
         guard !ticket.isSuspect else { return quarantine.append(ticket, crashes: ticket.crashes) }
         let task = ticket.task
         lanes[ticket.agent]?.queue.append(
@@ -204,6 +210,7 @@ package struct TaskBoard: Sendable {
             var ticket = quarantine.start(where: { $0.agent == agent }) ?? lanes[agent]?.queue.popFirst()
         else { return nil }
         waitingBytes -= TaskBoard.size(ticket)
+        backlog[agent] = backlog[agent].flatMap { $0 > 1 ? $0 - 1 : nil }
         lanes[agent]?.active += 1
         ticket.generation = lanes[agent]?.limit.generation ?? 0
         running[ticket.record.topicPartition, default: [:]][ticket.record.offset] =
@@ -299,9 +306,8 @@ package struct TaskBoard: Sendable {
 
     /// Returns whether every agent's queue, or else the `nil` queue, has at least `count` records.
     private func hasEnough(_ count: Int) -> Bool {
-        var fewest = Int.max
-        for (agent, lane) in lanes where agent != nil { fewest = min(fewest, lane.queue.count) }
-        return lanes[nil]?.queue.count ?? 0 >= count || (lanes.count > 1 && fewest >= count)
+        if backlog[nil, default: 0] >= count { return true }
+        return lanes.count > 1 && backlog.count { $0.key != nil && $0.value >= count } == lanes.count - 1
     }
 
     private static func size(_ ticket: Ticket) -> Int {

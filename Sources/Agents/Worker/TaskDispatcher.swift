@@ -16,13 +16,11 @@ final class TaskDispatcher: Sendable {
     /// The records that have a slot and must be processed now. The number of slots bounds the stream's buffer.
     let tickets: AsyncStream<Ticket>
     private let continuation: AsyncStream<Ticket>.Continuation
-    private let agents: [String?]
     private let state: Mutex<State>
 
     /// Creates a dispatcher. `agents` holds the maximum number of concurrent tasks of each agent.
     init(limits: TaskBoard.Limits, agents: [String: Int]) {
         (tickets, continuation) = AsyncStream.makeStream()
-        self.agents = [nil] + Array(agents.keys)
         state = Mutex(State(board: TaskBoard(limits: limits, agents: agents)))
     }
 
@@ -30,7 +28,7 @@ final class TaskDispatcher: Sendable {
     func update<Result: Sendable>(_ change: @Sendable (inout TaskBoard) -> Result) -> Result {
         let (result, committer) = state.withLock { state in
             let result = change(&state.board)
-            for agent in agents where !state.isClosed {
+            for agent in state.board.agentsWithBacklog where !state.isClosed {
                 while let ticket = state.board.dequeue(for: agent) { continuation.yield(ticket) }
             }
             return (result, state.takeCommitter())
