@@ -111,7 +111,7 @@ spec:
               cpu: 250m
               memory: 256Mi
             limits:
-              memory: 512Mi
+              memory: 1Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
