@@ -65,6 +65,10 @@ public struct Schedule: Workflow, InternalProperties {
     /// The id of the last workflow that the schedule has started.
     private var lastWorkflow: String?
 
+    private enum CodingKeys: CodingKey {
+        case workflow, input, cron, timeZone, overlap, catchUp, lastTime, lastWorkflow
+    }
+
     /// Creates a schedule that starts a workflow by name.
     ///
     /// - Parameters:
@@ -116,10 +120,22 @@ public struct Schedule: Workflow, InternalProperties {
             input: values.decodeIfPresent(JSONValue.self, forKey: .input),
             cron: values.decode(String.self, forKey: .cron),
             timeZone: values.decodeIfPresent(String.self, forKey: .timeZone),
-            overlap: values.decodeIfPresent(Overlap.self, forKey: .overlap),
-            catchUp: values.decodeIfPresent(CatchUp.self, forKey: .catchUp))
+            overlap: Schedule.policy(Overlap.self, .overlap, values),
+            catchUp: Schedule.policy(CatchUp.self, .catchUp, values))
         lastTime = try values.decodeIfPresent(Timestamp.self, forKey: .lastTime)
         lastWorkflow = try values.decodeIfPresent(String.self, forKey: .lastWorkflow)
+    }
+
+    /// Decodes a policy, and names the valid values if that fails.
+    private static func policy<Policy: Decodable & CaseIterable>(
+        _: Policy.Type, _ key: CodingKeys, _ values: KeyedDecodingContainer<CodingKeys>
+    ) throws -> Policy? {
+        do {
+            return try values.decodeIfPresent(Policy.self, forKey: key)
+        } catch is DecodingError {
+            let names = Policy.allCases.map { "\($0)" }.joined(separator: ", ")
+            throw OrchestraError(.invalidArgument, "\"\(key.stringValue)\" must be one of: \(names).")
+        }
     }
 
     /// Starts the workflow at each scheduled time. It returns only if the expression has no future time.

@@ -77,7 +77,7 @@ public struct WorkflowSnapshot: Codable, Sendable, Hashable {
                 ?? WorkflowSnapshot.retryMessage(state)
             : state.error
         errorCode = (state.errorCode ?? state.execution.suspension?.code).map(OrchestraError.Code.init)
-        customStatus = state.execution.customStatus
+        customStatus = state.permit?.isGranted == false ? "waits for flow control" : state.execution.customStatus
         model = state.model
         acceptedAt = state.acceptedAt
         startedAt = state.startedAt

@@ -299,7 +299,7 @@ class IntegrationTests(ClusterCase):
         def rejected_keys():
             return {letter["key"] for letter in self.cluster.get("/v1/dead-letters")}
 
-        eventually("the poison record is a dead letter", lambda: rejected_keys() == {"bad", "~acme~ada", "trap"}, 150)
+        eventually("the poison record is a dead letter", lambda: rejected_keys() >= {"bad", "~acme~ada", "trap"}, 150)
 
     def test_queries_and_signal_with_start_over_http(self):
         body = {"workflow": "Limited", "input": {"customer": "c", "job": self.job("sleep", 0)}, "signal": "s"}

@@ -70,7 +70,7 @@ package struct TaskBoard: Sendable {
     }
 
     /// The queue and the slots of one agent.
-    struct Lane {
+    struct AgentState {
         fileprivate var queue = FairQueue<Ticket>()
         fileprivate(set) var limit: AdaptiveLimit
         fileprivate(set) var active = 0
@@ -102,9 +102,9 @@ package struct TaskBoard: Sendable {
 
     private let limits: Limits
     private var partitions: [TopicPartition: Partition] = [:]
-    /// The lane of each agent. The `nil` lane holds invalid records and tasks for agents that this worker does not
+    /// The state of each agent. The `nil` entry holds invalid records and tasks for agents that this worker does not
     /// have.
-    private(set) var lanes: [String?: Lane]
+    private(set) var agentStates: [String?: AgentState]
     private var quarantine = Quarantine<Ticket>()
     private var assignment = 0
     /// Whether a suspect is making its last attempt, during which no other task starts.
@@ -116,13 +116,15 @@ package struct TaskBoard: Sendable {
     /// The phases of the dequeued records by offset, including those of revoked partitions.
     private var running: [TopicPartition: [Int64: Phase]] = [:]
 
-    /// Creates a board with one lane for each agent.
+    /// Creates a board with one queue for each agent.
     ///
     /// - Parameter agents: The maximum number of concurrent tasks of each agent, by name.
     package init(limits: Limits, agents: [String: Int] = [:]) {
         self.limits = limits
-        lanes = [nil: Lane(limit: AdaptiveLimit(maximum: TaskBoard.otherSlots))]
-        for (agent, concurrency) in agents { lanes[agent] = Lane(limit: AdaptiveLimit(maximum: concurrency)) }
+        agentStates = [nil: AgentState(limit: AdaptiveLimit(maximum: TaskBoard.otherSlots))]
+        for (agent, concurrency) in agents {
+            agentStates[agent] = AgentState(limit: AdaptiveLimit(maximum: concurrency))
+        }
     }
 
     package var waitingCount: Int { backlog.values.reduce(0, +) }
@@ -140,8 +142,8 @@ package struct TaskBoard: Sendable {
     package mutating func drain(_ revoked: [TopicPartition]) {
         let revoked = Set(revoked)
         var tickets = quarantine.removeWaiting()
-        for agent in lanes.keys {
-            while let ticket = lanes[agent]?.queue.popFirst() { tickets.append(ticket) }
+        for agent in agentStates.keys {
+            while let ticket = agentStates[agent]?.queue.popFirst() { tickets.append(ticket) }
         }
         (backlog, waitingBytes) = ([:], 0)
         for ticket in tickets where !revoked.contains(ticket.record.topicPartition) { enqueue(ticket) }
@@ -174,7 +176,7 @@ package struct TaskBoard: Sendable {
         if running[place]?[record.offset] != nil { return }
         var ticket = Ticket(
             record: record, task: task, mayBeRedelivery: record.offset < firstEnd, assignment: assignment,
-            agent: task.flatMap { lanes[$0.agent] == nil ? nil : $0.agent })
+            agent: task.flatMap { agentStates[$0.agent] == nil ? nil : $0.agent })
         if waitingBytes >= limits.waitingBytes / 2, let task, task.workflow != nil,
             task.input.utf8.count > TaskBoard.smallInput
         {
@@ -189,7 +191,7 @@ package struct TaskBoard: Sendable {
         backlog[ticket.agent, default: 0] += 1
         guard !ticket.isSuspect else { return quarantine.append(ticket, crashes: ticket.crashes) }
         let task = ticket.task
-        lanes[ticket.agent]?.queue.append(
+        agentStates[ticket.agent]?.queue.append(
             ticket, tenant: Tenant(owning: task?.workflowId ?? ""), priority: task?.priority ?? 0,
             key: task?.fairnessKey ?? "")
     }
@@ -206,13 +208,13 @@ package struct TaskBoard: Sendable {
     ///
     /// - Parameter agent: The agent's name, or `nil` for the records that belong to no agent of this worker.
     package mutating func dequeue(for agent: String? = nil) -> Ticket? {
-        guard !isHoldingTasks, lanes[agent]?.hasFreeSlot == true,
-            var ticket = quarantine.start(where: { $0.agent == agent }) ?? lanes[agent]?.queue.popFirst()
+        guard !isHoldingTasks, agentStates[agent]?.hasFreeSlot == true,
+            var ticket = quarantine.start(where: { $0.agent == agent }) ?? agentStates[agent]?.queue.popFirst()
         else { return nil }
         waitingBytes -= TaskBoard.size(ticket)
         backlog[agent] = backlog[agent].flatMap { $0 > 1 ? $0 - 1 : nil }
-        lanes[agent]?.active += 1
-        ticket.generation = lanes[agent]?.limit.generation ?? 0
+        agentStates[agent]?.active += 1
+        ticket.generation = agentStates[agent]?.limit.generation ?? 0
         running[ticket.record.topicPartition, default: [:]][ticket.record.offset] =
             ticket.isSuspect ? .probation : .active
         isHoldingTasks =
@@ -227,12 +229,12 @@ package struct TaskBoard: Sendable {
         case nil: return
         case .probation:
             endProbation(of: ticket)
-            lanes[ticket.agent]?.active -= 1
-        case .active: lanes[ticket.agent]?.active -= 1
-        case .writing: lanes[ticket.agent]?.writing -= 1
+            agentStates[ticket.agent]?.active -= 1
+        case .active: agentStates[ticket.agent]?.active -= 1
+        case .writing: agentStates[ticket.agent]?.writing -= 1
         case .observing: break
         }
-        if phase == .writing { lanes[ticket.agent]?.writing += 1 }
+        if phase == .writing { agentStates[ticket.agent]?.writing += 1 }
         running[place]?[offset] = phase
         if running[place]?.isEmpty == true { running[place] = nil }
     }
@@ -248,13 +250,13 @@ package struct TaskBoard: Sendable {
 
     /// Lowers the concurrency of a record's agent, because a provider has answered with a rate limit error.
     mutating func recordRateLimit(of ticket: Ticket, at now: ContinuousClock.Instant) {
-        let active = lanes[ticket.agent]?.active ?? 0
-        lanes[ticket.agent]?.limit.recordRejection(generation: ticket.generation, running: active, at: now)
+        let active = agentStates[ticket.agent]?.active ?? 0
+        agentStates[ticket.agent]?.limit.recordRejection(generation: ticket.generation, running: active, at: now)
     }
 
     /// Raises the concurrency of a record's agent if a rate limit has lowered it.
     mutating func recordSuccess(of ticket: Ticket, at now: ContinuousClock.Instant) {
-        lanes[ticket.agent]?.limit.recordSuccess(at: now)
+        agentStates[ticket.agent]?.limit.recordSuccess(at: now)
     }
 
     /// Marks a record as no longer running.
@@ -307,7 +309,7 @@ package struct TaskBoard: Sendable {
     /// Returns whether every agent's queue, or else the `nil` queue, has at least `count` records.
     private func hasEnough(_ count: Int) -> Bool {
         if backlog[nil, default: 0] >= count { return true }
-        return lanes.count > 1 && backlog.count { $0.key != nil && $0.value >= count } == lanes.count - 1
+        return agentStates.count > 1 && backlog.count { $0.key != nil && $0.value >= count } == agentStates.count - 1
     }
 
     private static func size(_ ticket: Ticket) -> Int {

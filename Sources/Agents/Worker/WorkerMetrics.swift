@@ -27,8 +27,8 @@ struct WorkerMetrics: Sendable {
     func record(_ board: TaskBoard) {
         backlog.record(board.waitingCount)
         for (name, metrics) in agents {
-            metrics.running.record(board.lanes[name]?.active ?? 0)
-            metrics.limit.record(board.lanes[name]?.limit.current ?? 0)
+            metrics.running.record(board.agentStates[name]?.active ?? 0)
+            metrics.limit.record(board.agentStates[name]?.limit.current ?? 0)
         }
     }
 

@@ -57,7 +57,7 @@ extension OrchestraClient {
     /// Returns the workflows that run and wait under one flow control key.
     ///
     /// - Parameters:
-    ///   - workflow: The name of the workflow type.
+    ///   - workflow: The name of the workflow type, such as `Investigation.name`.
     ///   - key: The flow control key.
     /// - Returns: The queue, or `nil` if the key is not in use.
     /// - Throws: `OrchestraError` if the cluster cannot be reached.
