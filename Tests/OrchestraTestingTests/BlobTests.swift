@@ -64,10 +64,12 @@ import Testing
             ["$blob": .string(hidden), "workflow": "summarize", "cron": "0 0 1 1 *", "input": "x"],
             ["workflow": "summarize", "cron": "* * * * *", "input": .string(reference)],
         ]
-        for (number, input) in inputs.enumerated() {
-            _ = try await cluster.client.grain(WorkflowGrain.self, key: "s\(number)").send(
-                StartWorkflow(Schedule.name, Payload(input)))
+        let schedule = try cluster.client.grain(WorkflowGrain.self, key: "s")
+        let error = await #expect(throws: OrchestraError.self) {
+            try await schedule.send(StartWorkflow(Schedule.name, Payload(inputs[0])))
         }
+        #expect(error?.code == .invalidArgument)
+        _ = try await schedule.send(StartWorkflow(Schedule.name, Payload(inputs[1])))
         try await cluster.advance(by: .seconds(90))
         #expect(try await cluster.client.workflows(named: "Secret").workflows.isEmpty)
         let summary = try #require(try await cluster.client.workflows(named: "summarize").workflows.first)

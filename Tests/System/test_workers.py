@@ -17,7 +17,7 @@ import urllib.request
 import confluent_kafka
 import confluent_kafka.admin
 import scripted_model
-from running import BINARY, ROOT, Cluster, eventually, options
+from running import BINARY, ROOT, Cluster, eventually, options, run
 
 
 class Server(scripted_model.Model):
@@ -181,6 +181,24 @@ class ScalingTests(ClusterCase):
         self.assertNotRegex(self.log("agent-1"), "blocking its thread.*job")
         self.output(self.start("RunJob", self.job("block", 2)))
         self.assertRegex(self.log("agent-1"), "blocking its thread.*job")
+
+
+class DoctorTests(ClusterCase):
+    arguments = ("--silos", "1", "--agents", "1", "--set", "silo.partitions=2")
+
+    def test_doctor_explains_idle_workers(self):
+        # These members stand in for workers that may not add partitions.
+        settings = {"bootstrap.servers": self.cluster.places["kafka"], "log_level": 0}
+        topic = confluent_kafka.admin.NewTopic("agent-tasks.gpu", 2, 1)
+        admin = confluent_kafka.admin.AdminClient(settings)
+        admin.create_topics([topic])["agent-tasks.gpu"].result()
+        for number in range(3):
+            consumer = confluent_kafka.Consumer(settings | {"group.id": "agents.gpu", "client.id": f"gpu-{number}"})
+            self.addCleanup(consumer.close)
+            consumer.subscribe(["agent-tasks.gpu"])
+        command = ("doctor", "--data-dir", str(self.cluster.folder), "--set", "silo.partitions=2")
+        advice = "--alter --topic agent-tasks.gpu --partitions 3"
+        eventually("doctor gives the command", lambda: advice in " ".join(run(*command)[1].split()))
 
 
 class CrashTests(ClusterCase):

@@ -137,6 +137,8 @@ enum Sample {
                                 GrainReplies(grain: "a/b", replies: [RecordedReply(requestId: "q", reply: [1])])
                             ]))
                 )
+            case is FlowControlState.Type:
+                (record, encoded(FlowControlState(workflow: "w", concurrency: 3, running: ["a/0@1"], starts: [time])))
             case is SiloHeartbeat.Type: (record, encoded(SiloHeartbeat(silo: "s", generation: 7, sequence: 8)))
             case is WorkflowState.Type:
                 (

@@ -7,7 +7,7 @@ import OrchestraRecords
 let ownRecords: [any AvroRecord.Type] = [
     AgentResult.self, AgentTask.self, DeadLetter.self, GrainCommandRecord.self, GrainStateRecord.self,
     ListElements.self,
-    PartitionClaim.self, PartitionProgress.self, RecordedReplies.self, SiloHeartbeat.self,
+    PartitionClaim.self, PartitionProgress.self, RecordedReplies.self, SiloHeartbeat.self, FlowControlState.self,
     WorkflowStartEvent.self, WorkflowState.self,
 ]
 
