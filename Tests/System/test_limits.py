@@ -26,17 +26,20 @@ class LimitTests(unittest.TestCase):
         )  # fmt: skip
         cluster = Cluster("--agents", "3")
         self.addCleanup(cluster.stop)
-        killer = threading.Timer(3, lambda: os.kill(cluster.pids()["agent-2"], signal.SIGKILL))
-        killer.start()
+        first_kill = threading.Lock()
         ended = {"completed": 0, "failed": 0}
 
         def ask(agent, number):
-            body = {"workflow": "conversation", "input": {"agent": agent, "input": f"say {number % 5}"}}
+            body = {"workflow": "conversation", "input": {"agent": agent, "input": f"say {number % 5 + 1}"}}
             workflow = cluster.post("/v1/workflows", body)["workflowId"]
             while True:
                 found = cluster.get(f"/v1/workflows/{workflow}?wait=30s")
                 if found["status"] in ended:
                     ended[found["status"]] += 1
+                    # The reservations of a killed worker are never refunded, and at the start they can fill the whole
+                    # budget. The kill therefore follows the first answers instead of a fixed time.
+                    if ended["completed"] > 10 and first_kill.acquire(blocking=False):
+                        os.kill(cluster.pids()["agent-2"], signal.SIGKILL)
                     return found
 
         with concurrent.futures.ThreadPoolExecutor(100) as pool:
