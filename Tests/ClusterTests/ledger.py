@@ -74,6 +74,8 @@ class Ledger:
         self.undecodable = []
         self.starts = collections.Counter()
         self.tasks = collections.defaultdict(collections.Counter)
+        self.attempts = collections.Counter()
+        self.crashes = set()
         self.results = collections.defaultdict(collections.Counter)
         self.completions = collections.Counter()
         self.final = {}
@@ -112,8 +114,11 @@ class Ledger:
             self.starts[record["workflowId"]] += 1
         elif topic == "agent-tasks":
             self.tasks[record["workflowId"]][record["taskId"]] += 1
+            self.attempts[record["taskId"], record["attempts"]] += 1
         elif topic == "agent-results":
             self.results[record["workflowId"]][record["taskId"]] += 1
+            if record["errorCode"] == "workerCrashed":
+                self.crashes.add((record["taskId"], record["attempts"]))
         elif topic == "orchestra.dead-letters":
             fields = ("topic", "partition", "offset", "code", "reason")
             self.dead_letters.append({name: record[name] for name in fields})
@@ -137,10 +142,11 @@ class Ledger:
                 yield f"{workflow_id}: {len(self.tasks[workflow_id])} tasks, not {steps}"
             if not all(self.results[workflow_id][task] for task in self.tasks[workflow_id]):
                 yield f"{workflow_id}: a task without a result"
-        for tasks in self.tasks.values():
-            for task, count in tasks.items():
-                if count != 1:
-                    yield f"{task}: committed {count} times to agent-tasks"
+        for (task, earlier), count in self.attempts.items():
+            if count != 1:
+                yield f"{task}: attempt {earlier + 1} was committed {count} times to agent-tasks"
+            if earlier and (task, earlier) not in self.crashes:
+                yield f"{task}: attempt {earlier + 1} was scheduled, but no worker crashed during the previous one"
 
 
 def main():

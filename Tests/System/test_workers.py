@@ -9,6 +9,7 @@ import re
 import select
 import signal
 import subprocess
+import sys
 import threading
 import time
 import unittest
@@ -192,10 +193,17 @@ class DoctorTests(ClusterCase):
         topic = confluent_kafka.admin.NewTopic("agent-tasks.gpu", 2, 1)
         admin = confluent_kafka.admin.AdminClient(settings)
         admin.create_topics([topic])["agent-tasks.gpu"].result()
+        member = (
+            "import confluent_kafka, json, sys\n"
+            "consumer = confluent_kafka.Consumer(json.loads(sys.argv[1]))\n"
+            "consumer.subscribe(['agent-tasks.gpu'])\n"
+            "while True: consumer.poll(1)"
+        )
         for number in range(3):
-            consumer = confluent_kafka.Consumer(settings | {"group.id": "agents.gpu", "client.id": f"gpu-{number}"})
-            self.addCleanup(consumer.close)
-            consumer.subscribe(["agent-tasks.gpu"])
+            identity = {"group.id": "agents.gpu", "client.id": f"gpu-{number}"}
+            process = subprocess.Popen([sys.executable, "-c", member, json.dumps(settings | identity)])
+            self.addCleanup(process.wait)
+            self.addCleanup(process.kill)
         command = ("doctor", "--data-dir", str(self.cluster.folder), "--set", "silo.partitions=2")
         advice = "--alter --topic agent-tasks.gpu --partitions 3"
         eventually("doctor gives the command", lambda: advice in " ".join(run(*command)[1].split()))
