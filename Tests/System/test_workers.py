@@ -226,11 +226,12 @@ class CrashTests(ClusterCase):
         self.assertEqual([letter["code"] for letter in letters if letter["key"] == poison], ["poisonMessage"])
 
     def test_a_series_of_poison_tasks_spares_long_tasks(self):
-        long = [self.start("RunJob", self.job("sleep", 200)) for _ in range(3)]
+        long = [self.start("RunJob", self.job("sleep", 280)) for _ in range(3)]
         for _ in range(2):
             self.assertEqual(self.end(self.start("RunJob", self.job("trap", 0.2)))["status"], "failed")
         for name in long:
-            self.assertEqual(self.cluster.get(f"/v1/workflows/{name}")["status"], "running")
+            workflow = self.cluster.get(f"/v1/workflows/{name}")
+            self.assertEqual(workflow["status"], "running", (workflow["error"], self.events("start")))
             self.cluster.post(f"/v1/workflows/{name}/cancel", {})
 
     def test_an_activity_resumes_from_its_checkpoint(self):

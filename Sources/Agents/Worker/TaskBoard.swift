@@ -50,6 +50,13 @@ package struct TaskBoard: Sendable {
 
         fileprivate var crashes: Int32 { task?.crashes ?? 0 }
         var isSuspect: Bool { crashes >= Quarantine<Ticket>.threshold }
+        /// For a suspect's last attempt, the time for which no other task must have started before it starts.
+        /// Otherwise, another poison task that has just started could cause the crash that fails this one.
+        var isolationDelay: Duration? {
+            let delay = Duration.milliseconds(max(task?.crashMilliseconds ?? 0, 0))
+            let isLast = crashes >= Quarantine<Ticket>.maximumCrashes - 1
+            return isLast && delay + probation <= TaskBoard.longestHold ? delay : nil
+        }
         /// The time after which a suspect has proved harmless. The margin grows with each attempt, so that a wrong
         /// estimate cannot clear a poison task again and again.
         var probation: Duration {
@@ -88,8 +95,8 @@ package struct TaskBoard: Sendable {
     static let maximumUnwritten = 8
     /// The number of slots for records that belong to no agent of this worker.
     private static let otherSlots = 256
-    /// The longest probation for which all other tasks are held back.
-    private static let longestHold = Duration.seconds(20)
+    /// The longest time for which all other tasks are held back.
+    private static let longestHold = Duration.seconds(40)
     /// The size up to which an input is always kept in memory, in bytes.
     private static let smallInput = 512
 
@@ -217,8 +224,7 @@ package struct TaskBoard: Sendable {
         ticket.generation = agentStates[agent]?.limit.generation ?? 0
         running[ticket.record.topicPartition, default: [:]][ticket.record.offset] =
             ticket.isSuspect ? .probation : .active
-        isHoldingTasks =
-            ticket.crashes >= Quarantine<Ticket>.maximumCrashes - 1 && ticket.probation <= TaskBoard.longestHold
+        isHoldingTasks = ticket.isolationDelay != nil
         return ticket
     }
 

@@ -51,6 +51,8 @@ struct TaskRunner: Sendable {
         }
         // Only workflows can say whether they have received a result, so the tasks of other grains have no leases.
         guard let leases = configuration.leases, task.workflow != nil else { return .run(task) }
+        // The delay precedes the lease, so that a crash during it does not count against this task.
+        if let delay = ticket.isolationDelay { try await TaskAbandoned.sleep(for: delay) }
         var claim = await leases.claim(ticket, task)
         while claim == nil, ticket.needsInput || isCostly(task) {
             guard !task.hasExpired else { return .skip }
