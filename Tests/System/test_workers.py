@@ -79,7 +79,7 @@ class ClusterCase(unittest.TestCase):
             workflow = self.cluster.get(f"/v1/workflows/{name}?wait=20s")
             return workflow["status"] in ("completed", "failed", "cancelled") and workflow
 
-        return eventually(f"{name} has ended", finished, seconds=180)
+        return eventually(f"{name} has ended", finished, seconds=300)
 
     def output(self, name):
         workflow = self.end(name)
@@ -226,7 +226,7 @@ class CrashTests(ClusterCase):
         self.assertEqual([letter["code"] for letter in letters if letter["key"] == poison], ["poisonMessage"])
 
     def test_a_series_of_poison_tasks_spares_long_tasks(self):
-        long = [self.start("RunJob", self.job("sleep", 280)) for _ in range(3)]
+        long = [self.start("RunJob", self.job("sleep", 1_000)) for _ in range(3)]
         for _ in range(2):
             self.assertEqual(self.end(self.start("RunJob", self.job("trap", 0.2)))["status"], "failed")
         for name in long:

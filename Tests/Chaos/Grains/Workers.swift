@@ -52,7 +52,7 @@ struct RunJob: Workflow {
     var scheduling: Scheduling { Scheduling(priority: priority.flatMap(Scheduling.Priority.init)) }
 
     func run(_ context: WorkflowContext) async throws -> Int {
-        try await context.executeActivity(Workers.job, self, step: "job")
+        try await context.executeActivity(Workers.job, self, step: "job", timeout: .seconds(1_200))
     }
 
     fileprivate func log(_ line: String) throws {
