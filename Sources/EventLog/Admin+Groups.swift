@@ -5,6 +5,8 @@ internal import OrchestraCore
 package struct ConsumerGroupDescription: Sendable, Equatable {
     /// The client ids of the members, sorted and without duplicates.
     package var members: [String] = []
+    /// The total number of partitions that are assigned to the members. It is 0 during a rebalance.
+    package var assignedCount = 0
     /// The committed offsets. Partitions without a committed offset are absent.
     package var offsets: [TopicPartition: Int64] = [:]
 }
@@ -20,8 +22,9 @@ extension Admin {
         let deadline = ContinuousClock.now + timeout
         return try await client.run { [client] handle throws(EventLogError) in
             let request = GroupRequest(name: client.names.prefix + name, client: client, handle: handle)
+            let (members, assignedCount) = try request.members(deadline: deadline)
             return try ConsumerGroupDescription(
-                members: request.members(deadline: deadline), offsets: request.offsets(deadline: deadline))
+                members: members, assignedCount: assignedCount, offsets: request.offsets(deadline: deadline))
         }
     }
 }
@@ -32,7 +35,7 @@ private struct GroupRequest {
     let client: ClientHandle
     let handle: OpaquePointer
 
-    func members(deadline: ContinuousClock.Instant) throws(EventLogError) -> [String] {
+    func members(deadline: ContinuousClock.Instant) throws(EventLogError) -> (ids: [String], assignedCount: Int) {
         let context = "list the members of the group \(name)"
         return try sendAdminRequest(
             RD_KAFKA_ADMIN_OP_DESCRIBECONSUMERGROUPS, context, of: client, handle, deadline: deadline
@@ -52,14 +55,22 @@ private struct GroupRequest {
                 rd_kafka_error_code(error) != RD_KAFKA_RESP_ERR_NO_ERROR
             {
                 // Newer brokers return this error for a group that has never existed.
-                if rd_kafka_error_code(error) == RD_KAFKA_RESP_ERR_GROUP_ID_NOT_FOUND { return [] }
+                if rd_kafka_error_code(error) == RD_KAFKA_RESP_ERR_GROUP_ID_NOT_FOUND { return ([], 0) }
                 throw EventLogError(rd_kafka_error_code(error), context, on: client)
             }
             let members = (0..<rd_kafka_ConsumerGroupDescription_member_count(group)).compactMap { index in
                 rd_kafka_ConsumerGroupDescription_member(group, index)
                     .flatMap { rd_kafka_MemberDescription_client_id($0) }.map { String(cString: $0) }
             }
-            return Set(members).sorted()
+            var assignedCount = 0
+            for index in 0..<rd_kafka_ConsumerGroupDescription_member_count(group) {
+                guard let member = rd_kafka_ConsumerGroupDescription_member(group, index),
+                    let assignment = rd_kafka_MemberDescription_assignment(member),
+                    let partitions = rd_kafka_MemberAssignment_partitions(assignment)
+                else { continue }
+                assignedCount += Int(partitions.pointee.cnt)
+            }
+            return (Set(members).sorted(), assignedCount)
         }
     }
 

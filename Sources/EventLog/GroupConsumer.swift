@@ -180,13 +180,31 @@ package final class GroupConsumer: Sendable {
             let isMember = try? await client.run { [self] handle throws(EventLogError) in
                 if let change = poll(maximum: .max).change { _ = membership.apply(change, handle) }
                 membership.acknowledgeRevocation(handle)
-                guard let id = rd_kafka_memberid(handle) else { return false }
-                defer { rd_kafka_mem_free(handle, id) }
-                return id.pointee != 0
+                return GroupConsumer.isMember(handle)
             }
             guard isMember == true else { return }
             try? await Task.sleep(for: .milliseconds(10))
         }
+    }
+
+    /// Leaves the group and joins it again, which makes the group rebalance. The reader receives the usual events.
+    package func rejoin(topics: [String]) async {
+        client.enqueue { _ = rd_kafka_unsubscribe($0) }
+        // The consumer leaves after the reader has acknowledged the revocation, which must precede the next join.
+        for _ in 0..<100 where !Task.isCancelled {
+            let isMember = try? await client.run { handle throws(EventLogError) in GroupConsumer.isMember(handle) }
+            guard isMember == true else { break }
+            try? await Task.sleep(for: .milliseconds(50))
+        }
+        client.enqueue { [names = client.names] handle in
+            _ = PartitionList.with(topics.map { TopicPartition($0) }, names) { rd_kafka_subscribe(handle, $0) }
+        }
+    }
+
+    private static func isMember(_ handle: OpaquePointer) -> Bool {
+        guard let id = rd_kafka_memberid(handle) else { return false }
+        defer { rd_kafka_mem_free(handle, id) }
+        return id.pointee != 0
     }
 
     /// Leaves the group and closes the consumer. The group reassigns its partitions immediately, unless the consumer

@@ -209,6 +209,25 @@ class DoctorTests(ClusterCase):
         eventually("doctor gives the command", lambda: advice in " ".join(run(*command)[1].split()))
 
 
+class GrowthTests(ClusterCase):
+    arguments = ("--silos", "1", "--agents", "2", "--set", "silo.partitions=2")
+
+    def test_new_partitions_are_assigned_if_the_leader_crashes_before_it_sees_them(self):
+        admin = confluent_kafka.admin.AdminClient({"bootstrap.servers": self.cluster.places["kafka"], "log_level": 0})
+
+        def assigned():
+            group = admin.describe_consumer_groups(["agents.default"])["agents.default"].result()
+            return [len(member.assignment.topic_partitions) for member in group.members if member.assignment]
+
+        eventually("each worker has a partition", lambda: assigned() == [1, 1])
+        self.kill("agent-1")
+        self.kill("agent-2")
+        admin.create_partitions([confluent_kafka.admin.NewPartitions("agent-tasks", 4)])["agent-tasks"].result()
+        eventually("the new partitions are assigned", lambda: assigned() == [2, 2])
+        for name in [self.start("RunJob", self.job("sleep", 0)) for _ in range(8)]:
+            self.output(name)
+
+
 class CrashTests(ClusterCase):
     arguments = ("--silos", "2", "--agents", "1", "--set", "silo.partitions=4")
 

@@ -43,18 +43,42 @@ package struct PartitionGrowth: Sendable {
     }
 
     /// Adds partitions after rebalances, until the task is cancelled.
-    func run() async {
+    ///
+    /// - Parameter forceRebalance: Makes the group assign its partitions again.
+    func run(forceRebalance: @Sendable () async -> Void) async {
         var backoff = Backoff(minimum: PartitionGrowth.settleTime, maximum: .seconds(60))
         for await _ in rebalances.stream {
             guard (try? await Task.sleep(for: backoff.next())) != nil else { return }
             do {
-                try await Admin.with(configuration.kafka, logger: logger) { try await grow($0) }
+                let isStuck = try await Admin.with(configuration.kafka, logger: logger) { admin in
+                    try await grow(admin)
+                    return try await hasUnassignedPartitions(admin)
+                }
+                if isStuck {
+                    logger.info("Rejoining the group, because new partitions have no worker")
+                    await forceRebalance()
+                }
                 backoff = Backoff(minimum: PartitionGrowth.settleTime, maximum: .seconds(60))
             } catch {
                 logger.debug("Could not check the partitions of the task topic", metadata: ["error": "\(error)"])
                 rebalances.continuation.yield()
             }
         }
+    }
+
+    /// Returns whether the group has ignored new partitions for several seconds.
+    ///
+    /// Only the group's leader can cause a rebalance for new partitions. If it crashes before it has seen them and
+    /// returns as a static member, no rebalance follows (KAFKA-13435).
+    private func hasUnassignedPartitions(_ admin: Admin) async throws -> Bool {
+        let (topic, timeout) = (configuration.pool.topic, PartitionGrowth.timeout)
+        for check in 0..<2 {
+            if check > 0 { try await Task.sleep(for: timeout) }
+            let assigned = try await admin.describeGroup(configuration.pool.groupID, timeout: timeout).assignedCount
+            let count = try await admin.describe([topic], timeout: timeout)[topic]?.partitionCount ?? 0
+            guard assigned > 0, assigned < count else { return false }
+        }
+        return true
     }
 
     private func grow(_ admin: Admin) async throws(EventLogError) {

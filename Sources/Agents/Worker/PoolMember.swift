@@ -67,7 +67,11 @@ final class PoolMember: Sendable {
             group.addTask {
                 await withDiscardingTaskGroup { services in
                     services.addTask { await self.commitContinuously() }
-                    services.addTask { await self.growth.run() }
+                    services.addTask {
+                        await self.growth.run {
+                            await self.consumer.withLock { $0 }?.rejoin(topics: [self.configuration.pool.topic])
+                        }
+                    }
                     services.addTask { await self.recordMetrics() }
                     services.addTask { await self.configuration.leases?.renewContinuously() }
                 }
