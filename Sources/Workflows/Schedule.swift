@@ -18,7 +18,7 @@ import OrchestraRecords
 /// The workflows run as the caller who created the schedule. If that caller's API key is revoked or expires, the
 /// schedule is suspended instead of starting the next workflow. Resuming it makes it run as the caller who resumes it.
 public struct Schedule: Workflow, InternalProperties {
-    /// What a schedule does at a start time if its previous workflow is still running.
+    /// The policy for a start time at which the schedule's previous workflow is still running.
     public enum Overlap: String, Codable, Sendable, Hashable, CaseIterable {
         /// The new workflow starts, and both run at the same time.
         case allow
@@ -29,7 +29,7 @@ public struct Schedule: Workflow, InternalProperties {
         case queue
     }
 
-    /// What a schedule does about start times that it has missed by more than a minute, because the cluster was down
+    /// The policy for start times that a schedule has missed by more than a minute, because the cluster was down
     /// or because it was waiting for its previous workflow.
     public enum CatchUp: String, Codable, Sendable, Hashable, CaseIterable {
         /// One workflow starts for all missed times together.

@@ -38,7 +38,7 @@ public struct DeliverSignal: GrainCommand {
     package static func isName(_ text: String) -> Bool { (1...200).contains(text.utf8.count) }
 }
 
-/// What a conversation does with a message that arrives while it is answering an earlier message.
+/// The policy for a message that arrives while a conversation is answering an earlier message.
 public enum BusyPolicy: String, Codable, Sendable, Hashable, CaseIterable {
     /// The message waits until the earlier messages have been answered.
     case queue

@@ -85,6 +85,7 @@ import Testing
             if request.messages.last?.content == "slow" {
                 continuation.yield("started")
                 defer { continuation.yield("aborted") }
+                // The request stays open until it is cancelled.
                 try await Task.sleep(for: .seconds(600))
             }
             return request.messages.dropFirst().map(\.content).joined(separator: ",")
@@ -114,9 +115,10 @@ import Testing
             return .assistant(request.messages.map(\.content).joined(separator: ","))
         })
         let back = Agent("back", instructions: "Help.")
-        // A closure agent stands in for a guarded agent whose first task is still queued when the interruption arrives.
+        // A closure agent simulates a guarded agent whose first task is still queued when the interruption arrives.
         let queued = Agent("front") { _ in
             continuation.yield()
+            // The task stays open until it is cancelled.
             try await Task.sleep(for: .seconds(600))
             return ""
         }
@@ -124,6 +126,7 @@ import Testing
         let chat = try await cluster.client.conversation("chat", with: "front")
         async let first: String? = try? chat.send("forbidden")
         _ = await events.first { _ in true }
+        // This call never gets an answer, so the test needs a handle to cancel it before the restart.
         let second = Task { try await chat.send("stop", ifBusy: .interrupt) }
         #expect(await first == nil)
         second.cancel()

@@ -188,7 +188,7 @@ class DoctorTests(ClusterCase):
     arguments = ("--silos", "1", "--agents", "1", "--set", "silo.partitions=2")
 
     def test_doctor_explains_idle_workers(self):
-        # These members stand in for workers that may not add partitions.
+        # These members simulate workers that may not add partitions.
         settings = {"bootstrap.servers": self.cluster.places["kafka"], "log_level": 0}
         topic = confluent_kafka.admin.NewTopic("agent-tasks.gpu", 2, 1)
         admin = confluent_kafka.admin.AdminClient(settings)

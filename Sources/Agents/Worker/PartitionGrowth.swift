@@ -48,6 +48,7 @@ package struct PartitionGrowth: Sendable {
     func run(forceRebalance: @Sendable () async -> Void) async {
         var backoff = Backoff(minimum: PartitionGrowth.settleTime, maximum: .seconds(60))
         for await _ in rebalances.stream {
+            // The delay lets more workers join, and grows while Kafka is unavailable.
             guard (try? await Task.sleep(for: backoff.next())) != nil else { return }
             do {
                 let isStuck = try await Admin.with(configuration.kafka, logger: logger) { admin in
@@ -73,6 +74,7 @@ package struct PartitionGrowth: Sendable {
     private func hasUnassignedPartitions(_ admin: Admin) async throws -> Bool {
         let (topic, timeout) = (configuration.pool.topic, PartitionGrowth.timeout)
         for check in 0..<2 {
+            // The delay gives a normal rebalance time to assign the partitions.
             if check > 0 { try await Task.sleep(for: timeout) }
             let assigned = try await admin.describeGroup(configuration.pool.groupID, timeout: timeout).assignedCount
             let count = try await admin.describe([topic], timeout: timeout)[topic]?.partitionCount ?? 0

@@ -98,6 +98,7 @@ final class PoolMember: Sendable {
         try outcome.get()
     }
 
+    /// Samples the gauges once per second, which keeps metrics out of the path of each task.
     private func recordMetrics() async {
         repeat { dispatcher.read(runner.metrics.record) } while (try? await Task.sleep(for: .seconds(1))) != nil
     }

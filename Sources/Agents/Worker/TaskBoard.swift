@@ -64,7 +64,7 @@ package struct TaskBoard: Sendable {
         }
     }
 
-    /// What a dequeued record is doing.
+    /// The processing phase of a dequeued record.
     enum Phase {
         /// The record occupies one of its agent's slots.
         case active

@@ -22,6 +22,7 @@ enum Workers {
     static let job = Activity("job") { (job: RunJob, context) -> Int in
         try job.log("start \(context.workflowID) \(context.attempt)")
         defer { try? job.log("end \(context.workflowID) \(context.attempt)") }
+        // Each sleep simulates work whose duration the test chooses.
         switch job.kind {
         case "trap":
             try await Task.sleep(for: .seconds(job.seconds))
