@@ -15,7 +15,7 @@ release := -c release $(if $(filter Linux,$(shell uname -s)),--static-swift-stdl
 debug := --disable-build-manifest-caching
 examples := --package-path Examples --scratch-path .build $(debug)
 
-.PHONY: help setup build up run tests-built examples-built test test-llm test-s3 screenshot demo certify-built certify conformance chaos failover fuzz sim ownership lint docs format bench clean
+.PHONY: help setup build up run tests-built examples-built test test-deploy test-llm test-postgres test-s3 test-websocket screenshot demo certify-built certify conformance chaos failover fuzz sim ownership lint docs format bench bench-retrieval bench-storage clean
 
 help:  ## list the targets
 	@sed -nE 's/^([a-z-]+):.*## (.*)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 16
@@ -59,6 +59,9 @@ screenshot:  ## recreate the README's picture of the web UI
 	@swift build $(examples) --product article
 	@scripts/screenshot
 
+test-deploy:  ## run deploy/ under Docker Compose and against a Kubernetes API server (KUBE_APISERVER=its path)
+	@python3 Tests/Deploy/run.py
+
 test-llm:  ## test agents against a small real model
 	@scripts/setup --tests
 	@.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-deps -r Tests/System/llm.txt
@@ -66,12 +69,26 @@ test-llm:  ## test agents against a small real model
 	@swift build $(debug) --product chaos-orchestra
 	@BINARY_UNDER_TEST=.build/debug/chaos-orchestra PYTHONPATH=Tests/System .venv/bin/python -m unittest test_llm
 
+test-postgres:  ## test the PostgreSQL vector store (POSTGRES_URL=a server with pgvector 0.8 or later)
+	@test -n "$${POSTGRES_URL:-}" || { echo "Set POSTGRES_URL to a PostgreSQL server with pgvector 0.8 or later, such as postgresql://user@localhost/postgres." >&2; exit 1; }
+	@scripts/setup --tests
+	@swift test $(debug) --no-parallel --filter KnowledgeTests.VectorStoreTests
+	@swift build $(debug) --product chaos-orchestra
+	@BINARY_UNDER_TEST=.build/debug/chaos-orchestra PYTHONPATH=Tests/System .venv/bin/python -m unittest test_knowledge
+
 test-s3:  ## test blobs against a real S3 server (WEED=the path of SeaweedFS's weed program)
 	@command -v "$(or $(WEED),weed)" >/dev/null || { echo "Install SeaweedFS, and set WEED to its weed program." >&2; exit 1; }
 	@scripts/setup --tests
 	@swift build $(debug) --product chaos-orchestra
 	@WEED="$(or $(WEED),weed)" BINARY_UNDER_TEST=.build/debug/chaos-orchestra PYTHONPATH=Tests/System \
 		.venv/bin/python -m unittest test_blobs
+
+test-websocket:  ## run the Autobahn WebSocket suite (WSTEST=the path of its wstest program)
+	@command -v "$(or $(WSTEST),wstest)" >/dev/null || { echo "Install autobahntestsuite with Python 2.7, and set WSTEST to its wstest program." >&2; exit 1; }
+	@scripts/setup --tests
+	@swift build $(debug) --product chaos-orchestra
+	@WSTEST="$(or $(WSTEST),wstest)" BINARY_UNDER_TEST=.build/debug/chaos-orchestra \
+		.venv/bin/python Tests/Conformance/autobahn.py
 
 docs:  ## generate the API reference (run `swift build` or build the tests first)
 	@scripts/docs
@@ -129,7 +146,7 @@ format:  ## rewrite the Swift sources in the project's format
 	@swift format --in-place --recursive Package.swift Sources Tests Examples Benchmarks
 
 # The build after support-desk passes $(debug) to replace the cached release build plan of the examples package.
-bench: build  ## run the benchmarks: calls, streams, commands, workflows, gateways, failure detection, Avro, agents
+bench: build  ## run the benchmarks: calls, streams, commands, workflows, gateways, WebSockets, failure detection, Avro, agents
 	@scripts/setup --bench
 	@swift build $(release) $(examples) --product support-desk
 	@swift build $(release) $(debug) --product chaos-orchestra
@@ -142,10 +159,23 @@ bench: build  ## run the benchmarks: calls, streams, commands, workflows, gatewa
 	@Benchmarks/commands
 	@Benchmarks/workflows
 	@Benchmarks/gateways
+	@.venv/bin/python Benchmarks/websockets
 	@.venv/bin/python Benchmarks/membership --nodes 5
 	@Benchmarks/avro
 	@Benchmarks/agents
 	@Benchmarks/frameworks
+
+bench-retrieval:  ## measure the recall and latency of knowledge searches (POSTGRES_URL=a server with pgvector, optional)
+	@scripts/setup --tests
+	@.venv/bin/python -m pip install --quiet --disable-pip-version-check -r Benchmarks/retrieval-requirements.txt
+	@swift build $(release) --product chaos-orchestra
+	@.venv/bin/python Benchmarks/retrieval
+	@.venv/bin/python Benchmarks/vectors
+
+bench-storage:  ## measure memory, restarts and lists with 4 GB of conversations and a million workflows
+	@scripts/setup --tests
+	@swift build $(release) --product chaos-orchestra
+	@Benchmarks/storage
 
 clean:  ## remove build products (not data)
 	@rm -rf .build

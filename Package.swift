@@ -26,6 +26,7 @@ let metricsTestKit = Target.Dependency.product(name: "MetricsTestKit", package: 
 let nio = Target.Dependency.product(name: "NIOCore", package: "swift-nio")
 let nioEmbedded = Target.Dependency.product(name: "NIOEmbedded", package: "swift-nio")
 let nioHTTP1 = Target.Dependency.product(name: "NIOHTTP1", package: "swift-nio")
+let nioWebSocket = Target.Dependency.product(name: "NIOWebSocket", package: "swift-nio")
 let nioPosix = Target.Dependency.product(name: "NIOPosix", package: "swift-nio")
 let subprocess = Target.Dependency.product(name: "Subprocess", package: "swift-subprocess")
 let tracing = Target.Dependency.product(name: "Tracing", package: "swift-distributed-tracing")
@@ -68,6 +69,9 @@ let package = Package(
         .library(name: "Orchestra", targets: ["Orchestra"]),
         .library(name: "OrchestraClient", targets: ["OrchestraClient"]),
         .library(name: "OrchestraTesting", targets: ["OrchestraTesting"]),
+        .library(name: "OrchestraPostgres", targets: ["OrchestraPostgres"]),
+        .library(name: "OrchestraHTTPClient", targets: ["OrchestraHTTPClient"]),
+        .library(name: "OrchestraWebSocket", targets: ["OrchestraWebSocket"]),
         .executable(name: "orchestra", targets: ["OrchestraCommand"]),
         .executable(name: "avro-benchmark", targets: ["AvroBenchmark"]),
     ],
@@ -98,6 +102,7 @@ let package = Package(
         systemLibrary("CCurl", pkgConfig: "libcurl", apt: "libcurl4-openssl-dev", brew: "curl"),
         systemLibrary("COpenSSL", pkgConfig: "openssl", apt: "libssl-dev", brew: "openssl@3"),
         systemLibrary("CLZ4", pkgConfig: "liblz4", apt: "liblz4-dev", brew: "lz4"),
+        systemLibrary("CLibPQ", pkgConfig: "libpq", apt: "libpq-dev", brew: "libpq"),
 
         // Foundations.
         module("Core", []),
@@ -110,6 +115,7 @@ let package = Package(
         module("HTTPClient", ["OrchestraCCurl", "OrchestraCore"]),
         module("AvroRegistry", ["OrchestraAvro", "OrchestraCAvro", "OrchestraCore", "OrchestraHTTPClient"]),
         module("TLS", ["OrchestraCOpenSSL", nio]),
+        module("WebSocket", ["OrchestraCore", "OrchestraTLS", crypto, nio, nioPosix, nioWebSocket]),
         module("EventLog", ["OrchestraCRdKafka", "OrchestraCore", deque, logging, metrics]),
 
         // The SDK that applications are written against.
@@ -129,15 +135,41 @@ let package = Package(
                 "OrchestraHTTPClient", "OrchestraKernel", "OrchestraModels", "OrchestraRecords", "OrchestraWorkflows",
                 crypto, deque, lifecycle, logging, metrics, subprocess, tracing,
             ]),
-        module("AgentFiles", ["OrchestraAgents", "OrchestraCore", "OrchestraModels", yams]),
+        module(
+            "Sessions",
+            [
+                "OrchestraAgents", "OrchestraCore", "OrchestraGrains", "OrchestraHTTPClient", "OrchestraRecords",
+                "OrchestraWorkflows", crypto,
+            ]),
+        module(
+            "Knowledge",
+            [
+                "OrchestraAgents", "OrchestraCore", "OrchestraGrains", "OrchestraKernel", "OrchestraModels",
+                "OrchestraRecords", "OrchestraWorkflows", logging,
+            ]),
+        // Teams have no package access, so they can use only the API that applications have.
+        .target(
+            name: "OrchestraTeams",
+            dependencies: ["OrchestraAgents", "OrchestraCore", "OrchestraModels", "OrchestraWorkflows"],
+            path: "Sources/Teams", packageAccess: false, swiftSettings: settings),
+        module(
+            "Operations",
+            [
+                "OrchestraAgents", "OrchestraCore", "OrchestraGrains", "OrchestraKnowledge", "OrchestraSessions",
+                "OrchestraWorkflows",
+            ]),
+        module("Postgres", ["OrchestraCLibPQ", "OrchestraCore", "OrchestraKnowledge"]),
+        module(
+            "AgentFiles",
+            ["OrchestraAgents", "OrchestraCore", "OrchestraKnowledge", "OrchestraModels", "OrchestraTeams", yams]),
         module("BlobStores", ["OrchestraCore", "OrchestraGrains", "OrchestraHTTPClient", crypto]),
         module("Client", ["OrchestraCore", "OrchestraGrains", "OrchestraTransport", "OrchestraWorkflows", logging]),
         module(
             "Testing",
             [
                 "OrchestraAgents", "OrchestraAvro", "OrchestraCore", "OrchestraEventLog", "OrchestraGrains",
-                "OrchestraKernel", "OrchestraModels", "OrchestraRecords", "OrchestraSilo", "OrchestraWorkflows",
-                logging,
+                "OrchestraKernel", "OrchestraKnowledge", "OrchestraModels", "OrchestraOperations", "OrchestraRecords",
+                "OrchestraSessions", "OrchestraSilo", "OrchestraTeams", "OrchestraWorkflows", logging,
             ]),
 
         // The runtime.
@@ -146,6 +178,14 @@ let package = Package(
             [
                 "OrchestraCompression", "OrchestraCore", "OrchestraTLS", crypto, deque, lifecycle, logging, metrics,
                 nio, nioPosix,
+            ]),
+        module("StateStore", ["OrchestraCore", grdbSQLite]),
+        module(
+            "Backup",
+            [
+                "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCompression", "OrchestraCore", "OrchestraEventLog",
+                "OrchestraGrains", "OrchestraPlacement", "OrchestraRecords", "OrchestraSilo", "OrchestraWorkflows",
+                crypto, logging,
             ]),
         module("Placement", ["OrchestraCore", "OrchestraSeededRandom"]),
         module("Membership", ["OrchestraCore", "OrchestraSeededRandom"], path: "Sources/Membership/Protocol"),
@@ -159,16 +199,26 @@ let package = Package(
             "Silo",
             [
                 "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCompression", "OrchestraCore", "OrchestraEventLog",
-                "OrchestraGrains", "OrchestraPlacement", "OrchestraRecords", deque, heap, lifecycle, logging, metrics,
+                "OrchestraGrains", "OrchestraPlacement", "OrchestraRecords", "OrchestraStateStore", deque, heap,
+                lifecycle, logging, metrics,
             ]),
         module(
             "Gateway",
             [
                 "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore", "OrchestraEventLog",
-                "OrchestraGrains", "OrchestraKernel", "OrchestraModels", "OrchestraPage", "OrchestraRecords",
-                "OrchestraTLS", "OrchestraTransport", "OrchestraWorkflows", crypto, deque, hummingbird, jwt, lifecycle,
-                logging, metrics, nio, nioHTTP1,
+                "OrchestraGrains", "OrchestraKernel", "OrchestraKnowledge", "OrchestraModels", "OrchestraOperations",
+                "OrchestraPage", "OrchestraRecords", "OrchestraSessions", "OrchestraTLS", "OrchestraTransport",
+                "OrchestraWebSocket", "OrchestraWorkflows", crypto, deque, hummingbird, jwt, lifecycle, logging,
+                metrics, nio, nioHTTP1,
             ]),
+        // Discord has no package access, so it can use only the API that applications have.
+        .target(
+            name: "OrchestraDiscord",
+            dependencies: [
+                "OrchestraAgents", "OrchestraCore", "OrchestraGateway", "OrchestraGrains", "OrchestraHTTPClient",
+                "OrchestraModels", "OrchestraSessions", "OrchestraWebSocket", "OrchestraWorkflows", crypto, logging,
+            ],
+            path: "Sources/Discord", packageAccess: false, swiftSettings: settings),
         // The web UI. Clang embeds its files in the executable.
         .target(name: "OrchestraPage", path: "Sources/Page", exclude: ["www"]),
 
@@ -183,26 +233,29 @@ let package = Package(
             "Node",
             [
                 "OrchestraAgentFiles", "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry",
-                "OrchestraBlobStores", "OrchestraCore", "OrchestraEventLog", "OrchestraGateway", "OrchestraGrains",
-                "OrchestraHTTPClient", "OrchestraKernel", "OrchestraMembership", "OrchestraMembershipNetwork",
-                "OrchestraModels", "OrchestraPlacement", "OrchestraRecords", "OrchestraSilo", "OrchestraTLS",
+                "OrchestraBlobStores", "OrchestraCore", "OrchestraDiscord", "OrchestraEventLog", "OrchestraGateway",
+                "OrchestraGrains", "OrchestraHTTPClient", "OrchestraKernel", "OrchestraKnowledge",
+                "OrchestraMembership", "OrchestraMembershipNetwork", "OrchestraModels", "OrchestraOperations",
+                "OrchestraPlacement", "OrchestraRecords", "OrchestraSessions", "OrchestraSilo", "OrchestraTLS",
                 "OrchestraTransport", "OrchestraWorkflows", localBroker, localRegistry, configuration, coreMetrics,
                 lifecycle, logging, tracing,
             ]),
         module(
             "CLI",
             [
-                "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraBlobStores", "OrchestraClient",
-                "OrchestraCore", "OrchestraEventLog", "OrchestraGateway", "OrchestraGrains", "OrchestraHTTPClient",
-                "OrchestraKernel", "OrchestraMembershipNetwork", "OrchestraModels", "OrchestraNode", "OrchestraSilo",
-                "OrchestraTLS", "OrchestraTransport", "OrchestraWorkflows", localBroker, argumentParser, lifecycle,
-                logging, tracing, unixSignals,
+                "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraBackup", "OrchestraBlobStores",
+                "OrchestraClient", "OrchestraCore", "OrchestraEventLog", "OrchestraGateway", "OrchestraGrains",
+                "OrchestraHTTPClient", "OrchestraKernel", "OrchestraKnowledge", "OrchestraMembershipNetwork",
+                "OrchestraModels", "OrchestraNode", "OrchestraOperations", "OrchestraSilo", "OrchestraTLS",
+                "OrchestraTransport", "OrchestraWorkflows", localBroker, argumentParser, lifecycle, logging, tracing,
+                unixSignals,
             ]),
         library(
             "Orchestra",
             [
                 "OrchestraAgents", "OrchestraAvro", "OrchestraCLI", "OrchestraClient", "OrchestraCore",
-                "OrchestraGrains", "OrchestraKernel", "OrchestraModels", "OrchestraNode", "OrchestraRecords",
+                "OrchestraGateway", "OrchestraGrains", "OrchestraKernel", "OrchestraKnowledge", "OrchestraModels",
+                "OrchestraNode", "OrchestraOperations", "OrchestraRecords", "OrchestraSessions", "OrchestraTeams",
                 "OrchestraWorkflows",
             ]),
         executable("OrchestraCommand", ["Orchestra"], path: "Sources/OrchestraCommand"),
@@ -250,11 +303,16 @@ let package = Package(
         executable(
             "chaos-orchestra",
             [
-                "Orchestra", "OrchestraCore", "OrchestraSeededRandom", "OrchestraTransport", argumentParser, crypto,
-                logging,
+                "Orchestra", "OrchestraCore", "OrchestraGateway", "OrchestraPostgres", "OrchestraSeededRandom",
+                "OrchestraTransport", argumentParser, crypto, logging,
             ],
             path: "Tests/Chaos/Grains"),
 
+        tests("ChannelTests", ["OrchestraCore", "OrchestraDiscord", "OrchestraWebSocket", nio]),
+        tests("OperationsTests", ["OrchestraTesting"]),
+        tests("KnowledgeTests", ["OrchestraGrains", "OrchestraKnowledge", "OrchestraPostgres", "OrchestraTesting"]),
+        tests("TeamsTests", ["OrchestraTesting"]),
+        tests("StateStoreTests", ["OrchestraCore", "OrchestraStateStore"]),
         tests("CoreTests", ["OrchestraCore"]),
         tests(
             "AvroTests",
@@ -333,7 +391,7 @@ let package = Package(
             [
                 "Orchestra", "OrchestraAgents", "OrchestraCLI", "OrchestraCore", "OrchestraGateway",
                 "OrchestraHTTPClient", "OrchestraNode", "OrchestraRecords", "OrchestraSilo", "OrchestraTransport",
-                argumentParser, coreMetrics, lifecycle, logging,
+                "OrchestraWorkflows", argumentParser, coreMetrics, lifecycle, logging,
             ]),
         tests(
             "ClusterTests", ["OrchestraHTTPClient", "OrchestraCommand"],

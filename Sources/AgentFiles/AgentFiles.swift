@@ -1,11 +1,18 @@
 import Foundation
 package import OrchestraAgents
 package import OrchestraCore
+import OrchestraKnowledge
 import OrchestraModels
+import OrchestraTeams
 import Yams
 
-/// Loads the agents that the files `agents/*.yaml` define, one agent per file.
+/// Loads the agents that the files `agents/*.yaml` define, one agent or team per file.
 package enum AgentFiles {
+    private static let agentKeys = [
+        "name", "description", "instructions", "model", "fallbacks", "tools", "memory", "limits", "budget",
+        "concurrency", "team",
+    ]
+
     /// Returns the agents in a folder, or none if the folder does not exist.
     ///
     /// - Parameters:
@@ -40,16 +47,18 @@ package enum AgentFiles {
     static func agents(in files: [(path: String, text: String)], alongside existing: [Agent]) throws(OrchestraError)
         -> [Agent]
     {
+        // A team's helpers are its members, and internal agents such as `NAME.rules`.
+        let internalNames = Set(existing.flatMap { team in team.helperNames.filter { $0.hasPrefix("\(team.name).") } })
         // Read all names first, because a file can refer to an agent in a later file.
-        var descriptions = Dictionary(existing.filter { !$0.isActivity }.map { ($0.name, $0.description) }) {
+        var descriptions = Dictionary(
+            existing.filter { !$0.isActivity && !internalNames.contains($0.name) }.map { ($0.name, $0.description) }
+        ) {
             first, _ in first
         }
         var (names, definitions): (Set<String>, [(name: String, root: YAMLValue)]) = (Set(existing.map(\.name)), [])
         for (path, text) in files {
             let root = try YAMLValue(parsing: text, path: path)
-            try root.checkKeys([
-                "name", "description", "instructions", "model", "fallbacks", "tools", "limits", "concurrency",
-            ])
+            try root.checkKeys(root["team"] == nil ? agentKeys : TeamFile(root).keys())
             let field = try root.required("name")
             let name = try field.text()
             guard Agent.isValid(name) else {
@@ -62,7 +71,9 @@ package enum AgentFiles {
             descriptions[name] = try root["description"]?.text() ?? ""
             definitions.append((name, root))
         }
+        try TeamFile.checkCycles(among: definitions)
         return try definitions.map { name, root throws(OrchestraError) in
+            guard root["team"] == nil else { return try TeamFile(root).team(named: name, among: descriptions).agent }
             var tools: [AgentTool] = []
             for entry in try root["tools"]?.list() ?? [] {
                 let tool = try tool(entry, among: descriptions)
@@ -75,7 +86,9 @@ package enum AgentFiles {
                 name, description: descriptions[name] ?? "", concurrency: try root["concurrency"]?.count(),
                 instructions: try root.required("instructions").text(),
                 model: try root["model"]?.text(), fallbacks: try root["fallbacks"]?.texts() ?? [], tools: tools,
-                limits: try limits(root["limits"]))
+                memory: try root["memory"]?.choice([("user", AgentMemory.user), ("agent", .agent), ("tenant", .tenant)]
+                ),
+                limits: try limits(root["limits"]), budget: try root["budget"]?.budget(of: name))
         }
     }
 
@@ -87,9 +100,23 @@ package enum AgentFiles {
                 try server.text(), only: try entry["only"]?.texts(), approval: approval,
                 areIdempotent: try entry["idempotent"]?.boolean() ?? false)
         }
+        if let collection = entry["knowledge"] {
+            try entry.checkKeys(["knowledge", "description", "filters", "matching", "limit", "mode", "shared"])
+            guard KnowledgeCollection.isValid(try collection.text()) else {
+                throw collection.problem(
+                    "The collection's name is invalid.", "Use 1 to 50 of the characters a-z 0-9 _ -")
+            }
+            return .knowledge(
+                try collection.text(), description: try entry["description"]?.text(),
+                filters: try entry["filters"]?.texts() ?? [], matching: try entry["matching"]?.textsByKey() ?? [:],
+                limit: try entry["limit"]?.count() ?? 5,
+                mode: try entry["mode"]?.choice(SearchMode.allCases.map { ($0.rawValue, $0) }) ?? .vector,
+                isShared: try entry["shared"]?.boolean() ?? false)
+        }
         guard let kind = ["agent", "handoff"].first(where: { entry[$0] != nil }) else {
             throw entry.problem(
-                "The entry is not a tool.", "Write \"- mcp: NAME\", \"- agent: NAME\" or \"- handoff: NAME\".")
+                "The entry is not a tool.",
+                "Write \"- mcp: NAME\", \"- knowledge: NAME\", \"- agent: NAME\" or \"- handoff: NAME\".")
         }
         try entry.checkKeys([kind, "description"])
         let name = try entry.required(kind).text()
@@ -122,5 +149,15 @@ package enum AgentFiles {
         limits.maxTokens = try value["maxTokens"]?.count()
         limits.maxCost = try (value["maxCost"]?.amount()).map(Money.units)
         return limits
+    }
+}
+
+extension YAMLValue {
+    /// Reads a mapping with `limit` and optionally `name`, `period` and `perTenant`.
+    func budget(of owner: String) throws(OrchestraError) -> Budget {
+        try checkKeys(["name", "limit", "period", "perTenant"])
+        return Budget(
+            name: try self["name"]?.text() ?? owner, limit: .units(try required("limit").amount()),
+            period: try self["period"]?.duration(), perTenant: try self["perTenant"]?.boolean() ?? false)
     }
 }

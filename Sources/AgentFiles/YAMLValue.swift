@@ -84,9 +84,25 @@ struct YAMLValue {
     func text() throws(OrchestraError) -> String {
         try scalar("text that is not empty") { $0.isEmpty || node.null != nil ? nil : $0 }
     }
+
+    func textsByKey() throws(OrchestraError) -> [String: String] {
+        guard let mapping = node.mapping else { throw problem("\(label) must contain keys and values.") }
+        var texts: [String: String] = [:]
+        for key in mapping.keys.compactMap(\.string) { texts[key] = try required(key).text() }
+        return texts
+    }
+
+    func choice<Value>(_ choices: [(name: String, value: Value)]) throws(OrchestraError) -> Value {
+        try scalar("one of: \(choices.map(\.name).joined(separator: ", "))") { text in
+            choices.first { $0.name == text }?.value
+        }
+    }
+
     func boolean() throws(OrchestraError) -> Bool { try scalar("true or false") { _ in node.bool } }
-    func count() throws(OrchestraError) -> Int {
-        try scalar("a whole number above 0") { Int($0).flatMap { $0 > 0 ? $0 : nil } }
+    func count(from minimum: Int = 1) throws(OrchestraError) -> Int {
+        try scalar("a whole number \(minimum == 1 ? "above 0" : "from \(minimum)")") {
+            Int($0).flatMap { $0 >= minimum ? $0 : nil }
+        }
     }
 
     func amount() throws(OrchestraError) -> Double {

@@ -29,8 +29,15 @@ public struct Agent: Sendable {
     public let run: @Sendable (AgentContext) async throws -> String
     /// The runner for model requests and tool calls, or `nil` if the agent was created from a closure.
     var runner: AgentRunner?
-    /// The helper agent that runs this agent's tools in another pool. The array has at most one element.
-    var executors: [Agent] = []
+    /// The type of the workflow with which the agent answers, if it has one.
+    var workflow: (any Workflow.Type)?
+    /// The agents that are registered with this one: the members of a team, or the agent that runs tools in another
+    /// pool.
+    var helpers: [Agent] = []
+    /// Whether the agent is registered only because another agent needs it.
+    var isHelper = false
+    /// Distinguishes a second agent with the same name from a copy of this one.
+    let identity = UInt64.random(in: .min ... .max)
     /// Whether the agent wraps an activity, which only workflows may run.
     package private(set) var isActivity = false
     /// Whether the agent only runs the tools of another agent.
@@ -38,13 +45,10 @@ public struct Agent: Sendable {
     /// Whether a duplicate run costs money or has side effects. A worker holds a possibly redelivered task of such an
     /// agent until the workflow confirms that it still needs the result.
     package var isCostly: Bool { runner != nil || isExecutor }
-    /// Whether the agent was created with instructions.
-    package var holdsConversations: Bool { runner != nil }
+    /// Whether callers can have a conversation with the agent.
+    package var holdsConversations: Bool { (runner != nil || workflow != nil) && !isHelper }
     /// The tools that clients may call directly, without the agent's model.
     package var publicTools: [ToolDefinition] { (runner?.tools ?? []).filter(\.isPublic).map(\.definition) }
-
-    /// The agent and, if it has one, the helper agent that runs its tools.
-    package var parts: [Agent] { [self] + executors }
 
     /// Creates an agent from a closure.
     ///
@@ -101,7 +105,7 @@ public struct AgentContext: Sendable {
     /// The attempt number. It starts at 1 and increases with each retry.
     public let attempt: Int
     /// The worker's functions, prompts and model. The kernel's deadline is the task's deadline.
-    public let kernel: Kernel
+    public internal(set) var kernel: Kernel
     /// The instant after which the workflow no longer waits for a result.
     public let deadline: ContinuousClock.Instant
     /// The identity on whose behalf the task runs.
@@ -114,8 +118,13 @@ public struct AgentContext: Sendable {
     var servers: [String: MCPServer]?
     /// The transcripts that this worker has read before.
     var transcripts: TranscriptCache?
+
+    /// The id of the workflow's run, which differs if a workflow id is reused. A task id ends with it.
+    var runID: String { String(taskID.dropFirst(workflowID.count).drop { $0 != "@" }.dropFirst()) }
     /// The name of the agent that runs the task.
     var agentName = ""
+    /// The message that the task's conversation works on.
+    var origin = Origin()
     let cancellation = CancellationGate()
 
     package init(
@@ -185,7 +194,7 @@ extension [Agent] {
     package var routes: [String: TaskRoute] {
         let routes = map { agent in
             var route = TaskRoute(pool: agent.pool, isActivity: agent.isActivity)
-            if agent.runner?.needsConversation == true {
+            if agent.runner?.needsConversation == true || agent.workflow != nil {
                 route.workflow = { [name = agent.name] input, timeout, retry in
                     var conversation = Conversation(with: name, input: input)
                     if BlobReference(input) != nil { (conversation.input, conversation.storedInput) = (nil, input) }

@@ -1,7 +1,9 @@
 import Foundation
 public import OrchestraAgents
 import OrchestraCore
+public import OrchestraGateway
 public import OrchestraGrains
+public import OrchestraKnowledge
 public import OrchestraModels
 import OrchestraNode
 import OrchestraSilo
@@ -31,8 +33,14 @@ public protocol OrchestraApplication {
     associatedtype WorkflowTypes = [any Workflow.Type]
     /// The type of ``activities``: an array of activities.
     associatedtype Activities = [any AnyActivity]
+    /// The type of ``gatewayExtensions``: an array of extension types.
+    associatedtype GatewayExtensions = [any GatewayExtension.Type]
     /// The type of ``model``: a `ChatCompletion`, or an optional one.
     associatedtype Model = (any ChatCompletion)?
+    /// The type of ``embeddingModel``: an `EmbeddingModel`, or an optional one.
+    associatedtype Embedder = (any EmbeddingModel)?
+    /// The type of ``vectorStore``: a `VectorStore`, or an optional one.
+    associatedtype Store = (any VectorStore)?
 
     /// The application's grain types. The runtime's own grains are always included.
     static var grains: GrainTypes { get }
@@ -46,6 +54,9 @@ public protocol OrchestraApplication {
     static var activities: Activities { get }
     /// The external topics that the application consumes or publishes to. The default is none.
     static var topics: [TopicRoute] { get }
+
+    /// The routes and services that the application adds to its gateways. The default is none.
+    static var gatewayExtensions: GatewayExtensions { get }
     /// The model for agents and prompts that do not name one from the configuration.
     ///
     /// The default is `nil`, in which case the environment and `agent.model` select the model.
@@ -54,6 +65,12 @@ public protocol OrchestraApplication {
     /// static let model = OwnModel()
     /// ```
     static var model: Model { get }
+    /// The model that embeds memories and documents.
+    ///
+    /// The default is `nil`, in which case the setting `agent.embedding.model` selects the model.
+    static var embeddingModel: Embedder { get }
+    /// The store for knowledge collections. The default is `nil`, which selects an `EmbeddedVectorStore`.
+    static var vectorStore: Store { get }
 }
 
 extension OrchestraApplication {
@@ -67,8 +84,14 @@ extension OrchestraApplication {
     public static var activities: [any AnyActivity] { [] }
     /// The default external topics, which are none.
     public static var topics: [TopicRoute] { [] }
+    /// The default gateway extensions, which are none.
+    public static var gatewayExtensions: [any GatewayExtension.Type] { [] }
     /// The default model, which is `nil`, so that the configuration selects the model.
     public static var model: (any ChatCompletion)? { nil }
+    /// The default embedding model, which is `nil`, so that the configuration selects the model.
+    public static var embeddingModel: (any EmbeddingModel)? { nil }
+    /// The default vector store, which is `nil`, so that the cluster stores the vectors itself.
+    public static var vectorStore: (any VectorStore)? { nil }
 
     /// Runs the command in the process's arguments, and then exits.
     ///
@@ -105,6 +128,10 @@ extension Orchestra {
             agents: Application.agents,
             activities: try part("activities", Application.activities, as: [any AnyActivity].self),
             topics: Application.topics,
-            model: try part("model", Application.model, as: (any ChatCompletion)?.self))
+            gatewayExtensions: try part(
+                "gatewayExtensions", Application.gatewayExtensions, as: [any GatewayExtension.Type].self),
+            model: try part("model", Application.model, as: (any ChatCompletion)?.self),
+            embeddingModel: try part("embeddingModel", Application.embeddingModel, as: (any EmbeddingModel)?.self),
+            vectorStore: try part("vectorStore", Application.vectorStore, as: (any VectorStore)?.self))
     }
 }

@@ -35,6 +35,14 @@ public struct AgentPool: Hashable, Sendable, ExpressibleByStringLiteral, CustomS
     /// The topic that carries the pool's tasks.
     package var topic: String { self == .default ? AgentPool.defaultTopic : "\(AgentPool.defaultTopic).\(name)" }
 
+    /// Returns the pool whose tasks a topic carries, or `nil` for any other topic.
+    package init?(topic: String) {
+        guard AgentPool.isTaskTopic(topic) else { return nil }
+        self.init(
+            topic == AgentPool.defaultTopic
+                ? AgentPool.default.name : String(topic.dropFirst(AgentPool.defaultTopic.count + 1)))
+    }
+
     /// The consumer group of the pool's workers.
     package var groupID: String { "agents.\(name)" }
 

@@ -20,6 +20,8 @@ public struct Caller: Sendable, Hashable {
         case token
         /// The configured service identity of records that arrive through Kafka.
         case service
+        /// An account in an external system, such as Discord, that a gateway extension has identified.
+        case channel
     }
 
     /// The operations that a caller may perform besides using its own workflows.
@@ -49,6 +51,8 @@ public struct Caller: Sendable, Hashable {
         package var isDirect = false
         /// The ``Caller/requesterID`` of each other user who asked for this work. None of them may approve it.
         package var otherRequesters: Set<String> = []
+        /// Whether another user has written into this work, with a signal or with the note of an approval.
+        package var hasForeignInput = false
 
         package init() {}
     }
@@ -105,8 +109,8 @@ public struct Caller: Sendable, Hashable {
     package var keyID: String? { storage?.fields.keyID }
     package var isDirect: Bool { storage?.fields.isDirect ?? false }
 
-    /// Whether access rules apply. Callers without a key or token are as trusted as the cluster itself.
-    package var isRestricted: Bool { authentication == .key || authentication == .token }
+    /// Whether access rules apply. Anonymous callers and the service identity are as trusted as the cluster itself.
+    package var isRestricted: Bool { authentication != nil && authentication != .service }
 
     /// Identifies the owner of a workflow. A key and a token with the same name are different owners.
     package var ownerID: String? { requesterID.flatMap { person in authentication.map { "\($0.rawValue):\(person)" } } }
@@ -192,6 +196,7 @@ extension Caller.Fields {
             ("visitedTenant", .string(visitedTenant)), ("user", .string(user)), ("groups", list(groups)),
             ("claims", .object(claims)), ("keyId", .string(keyID)), ("permissions", list(permissions.map(\.rawValue))),
             ("direct", .bool(isDirect)), ("otherRequesters", list(otherRequesters)),
+            ("foreignInput", .bool(hasForeignInput)),
         ]
         let defaults: [JSONValue] = [.null, false, [], [:]]
         return .object(members.filter { !defaults.contains($0.value) })
@@ -212,5 +217,6 @@ extension Caller.Fields {
         claims = json["claims"]?.objectValue ?? [:]
         permissions = Set(list("permissions").compactMap(Caller.Permission.init))
         isDirect = json["direct"]?.boolValue ?? false
+        hasForeignInput = json["foreignInput"]?.boolValue ?? false
     }
 }

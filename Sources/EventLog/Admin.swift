@@ -41,13 +41,19 @@ package final class Admin: Sendable {
     /// Creates an admin client.
     ///
     /// - Throws: ``EventLogError`` with `badConfiguration` if the Kafka configuration is invalid.
-    package init(_ configuration: KafkaConfiguration, logger: Logger) throws(EventLogError) {
+    /// - Parameter isolation: With `readCommitted`, an end offset stops at the first open transaction.
+    package init(_ configuration: KafkaConfiguration, isolation: Isolation = .readUncommitted, logger: Logger)
+        throws(EventLogError)
+    {
         // The client is a consumer, because a producer's metadata request for a topic may create that topic.
         // Metadata expires quickly, because librdkafka 2.8 corrupts its cache when a cached topic returns with a new
         // id.
         let properties = ClientConfiguration(
             configuration, role: .consumer, defaults: ["statistics.interval.ms": "0", "metadata.max.age.ms": "100"],
-            fixed: ["allow.auto.create.topics": "false", "isolation.level": "read_uncommitted"])
+            fixed: [
+                "allow.auto.create.topics": "false",
+                "isolation.level": isolation == .readCommitted ? "read_committed" : "read_uncommitted",
+            ])
         client = try ClientHandle(properties, name: "\(configuration.clientID)/admin", logger: logger)
     }
 
@@ -100,6 +106,14 @@ package final class Admin: Sendable {
                 // Serve callbacks during the backoff before the next metadata request.
                 rd_kafka_poll(handle, Int32(backoff.next().wholeMilliseconds))
             }
+        }
+    }
+
+    /// Returns the number of partitions of each of the cluster's topics.
+    package func allPartitionCounts(timeout: Duration) async throws(EventLogError) -> [String: Int32] {
+        try await client.run { [client] handle throws(EventLogError) in
+            try Metadata.allPartitionCounts(
+                handle, client, timeoutMilliseconds: Admin.milliseconds(until: .now + timeout))
         }
     }
 

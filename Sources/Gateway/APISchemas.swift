@@ -3,11 +3,11 @@ import OrchestraWorkflows
 
 /// The JSON schemas of the API's requests and responses, under the names that `/openapi.json` uses.
 enum APISchemas {
-    private static let text: JSONValue = ["type": "string"]
+    static let text: JSONValue = ["type": "string"]
     private static let someText: JSONValue = ["type": "string", "minLength": 1]
-    private static let textOrNull: JSONValue = ["type": ["string", "null"]]
-    private static let count: JSONValue = ["type": "integer", "minimum": 0]
-    private static let time: JSONValue = ["type": ["string", "null"], "format": "date-time"]
+    static let textOrNull: JSONValue = ["type": ["string", "null"]]
+    static let count: JSONValue = ["type": "integer", "minimum": 0]
+    static let time: JSONValue = ["type": ["string", "null"], "format": "date-time"]
     private static let pastDecisions: JSONValue = ["type": "array", "items": .reference("PastDecision")]
     private static let statuses = JSONValue.array(
         [.string("accepted")] + WorkflowSnapshot.Status.allCases.map { .string($0.rawValue) })
@@ -17,7 +17,7 @@ enum APISchemas {
         return "^(\(one)(,\(one))*)?$"
     }()
 
-    private static func object(
+    static func object(
         _ properties: [(String, JSONValue)], required: [String], isClosed: Bool = false
     ) -> JSONValue {
         var members: [JSONValue.Member] = [
@@ -61,7 +61,7 @@ enum APISchemas {
                     ("startAt", ["type": "string", "format": "date-time"]),
                 ], required: ["workflow", "input"], isClosed: true)
         }
-        return [
+        return sessions + knowledge + operations + [
             ("Trigger", ["oneOf": .array(triggers)]),
             ("Accepted", object([("workflowId", text), ("status", text)], required: ["workflowId", "status"])),
             (
@@ -70,6 +70,7 @@ enum APISchemas {
                     [
                         ("workflowId", text), ("workflow", text), ("status", ["enum": statuses]), ("result", [:]),
                         ("error", textOrNull), ("errorCode", textOrNull), ("customStatus", textOrNull),
+                        ("searchAttributes", ["type": "object", "additionalProperties": text]),
                         (
                             "times",
                             object(

@@ -23,6 +23,8 @@ package final class Gateway: Service {
     private let cluster: OrchestraClient
     private let logger: Logger
     private let port: HTTPPort
+    /// The extensions, or the configuration error that ``run()`` throws.
+    private let extensions: Result<ExtensionHost, OrchestraError>
 
     /// Creates a gateway that writes start events to Kafka.
     ///
@@ -81,8 +83,10 @@ package final class Gateway: Service {
             isOpen: configuration.isOpen, isOpenToProxies: configuration.isOpenToProxies, issuer: configuration.issuer,
             rate: limits.requestsPerSecond.map { RateLimit(perSecond: $0) })
         self.access = access
+        let canKill = configuration.killProcess != nil
         let reports = ClusterEndpoint(
-            members: members.map { ResponseCache($0) }, placement: placement.map { ResponseCache($0) },
+            members: members.map { members in ResponseCache { try await Gateway.addingCanKill(canKill, to: members()) }
+            }, placement: placement.map { ResponseCache($0) },
             agents: kafka.map { kafka in
                 ResponseCache { try await kafka.describe(pools).jsonBytes }
             }, deadLetters: kafka.map { kafka in ResponseCache { try await kafka.deadLetters().jsonBytes } },
@@ -92,16 +96,20 @@ package final class Gateway: Service {
             },
             revealsUnavailableReasons: configuration.isOpen,
             clusterProblem: configuration.clusterProblem)
+        let waits = ConcurrencyLimiter(maximumCount: limits.maximumWaits)
+        let services = UserServices(
+            calls: workflowCalls, admission: admission, access: access, bodies: bodies, logger: logger)
+        let traces = TraceSource(configuration.spans)
         api = GatewayAPI(
             trigger: TriggerEndpoint(
                 nodeID: configuration.nodeID, limits: limits, admission: admission, sink: sink,
                 calls: workflowCalls, ids: WorkflowIDSource(partitionCount: configuration.partitionCount),
-                accepted: accepted, traces: TraceSource(configuration.spans),
+                accepted: accepted, traces: traces,
                 bodies: bodies,
                 now: { Timestamp.now }),
             status: StatusEndpoint(
                 limits: limits, calls: workflowCalls, accepted: accepted, bodies: bodies,
-                waits: ConcurrencyLimiter(maximumCount: limits.maximumWaits)),
+                waits: waits),
             actions: ActionEndpoint(limits: limits, calls: workflowCalls, bodies: bodies, admission: admission),
             lists: ListEndpoint(cluster: cluster, limits: limits, bodies: bodies),
             grains: GrainEndpoint(
@@ -118,9 +126,17 @@ package final class Gateway: Service {
                 agents: conversationalAgents, calls: workflowCalls, streams: streams, bodies: bodies,
                 admission: admission),
             blobs: BlobEndpoint(calls: workflowCalls, bodies: bodies),
+            sessions: SessionEndpoint(services: services, waits: waits, webhooks: configuration.webhooks),
+            memories: MemoryEndpoint(services: services, agents: Set(configuration.agents.map(\.name))),
+            knowledge: KnowledgeEndpoint(services: services, traces: traces),
+            operations: OperationEndpoint(services: services, accepted: accepted), sockets: SocketEndpoint(services),
             workflows: functions, version: configuration.version)
         var routes = Routes(access: access, audit: AuditLog(logger))
         api.add(to: &routes)
+        extensions = Result { () throws(OrchestraError) in
+            try ExtensionHost(configuration, services: services, routes: &routes)
+        }
+        api.addDescription(to: &routes)
         var portLimits = HTTPPort.Limits(maximumConnections: limits.maximumConnections, idleTimeout: limits.idleTimeout)
         (portLimits.maximumBodySize, portLimits.bodyTimeout) = (limits.maximumLargeBodySize, limits.bodyTimeout)
         port = HTTPPort(
@@ -148,9 +164,12 @@ package final class Gateway: Service {
     /// Serves requests until the service group shuts down gracefully or the task is cancelled.
     ///
     /// - Throws: ``OrchestraError`` with `unavailable` if the address cannot be bound, or with `badConfiguration` if
-    ///   the partition count is below 1. It also throws if the registry rejects the start event's schema or the
-    ///   producer fails permanently.
+    ///   the partition count is below 1 or an extension cannot start. It also throws if the registry rejects the start
+    ///   event's schema or the producer fails permanently.
     package func run() async throws {
+        let extensions = try extensions.get()
+        // The extensions are not in the group, because their services may end before the gateway does.
+        async let _ = extensions.run()
         try await withThrowingTaskGroup(of: Void.self) { group in
             // The sink outlives the server, because start requests that are in progress during a shutdown still need
             // it.
@@ -161,6 +180,13 @@ package final class Gateway: Service {
             defer { group.cancelAll() }
             try await group.next()
         }
+    }
+
+    /// Adds `canKill` to the list of members if this gateway can kill them, so that the web UI can offer that.
+    private static func addingCanKill(_ canKill: Bool, to members: [UInt8]) -> [UInt8] {
+        guard canKill, var json = try? JSONValue(parsing: members) else { return members }
+        json.set("canKill", true)
+        return json.jsonBytes
     }
 
     private static func connectionProblem(of calls: any GrainCallHandler) -> @Sendable () -> String? {

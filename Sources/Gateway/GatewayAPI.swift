@@ -21,6 +21,11 @@ struct GatewayAPI: Sendable {
     let tools: MCPEndpoint
     let conversations: ConversationEndpoint
     let blobs: BlobEndpoint
+    let sessions: SessionEndpoint
+    let memories: MemoryEndpoint
+    let knowledge: KnowledgeEndpoint
+    let operations: OperationEndpoint
+    let sockets: SocketEndpoint
     let workflows: [WorkflowFunction]
     let version: String
 
@@ -32,14 +37,24 @@ struct GatewayAPI: Sendable {
         addGrains(to: &routes)
         addCluster(to: &routes)
         addPage(to: &routes)
+        sessions.add(to: &routes)
+        memories.add(to: &routes)
+        knowledge.add(to: &routes)
+        operations.add(to: &routes)
+        // OpenAPI cannot describe a WebSocket protocol, so this endpoint is not in the document.
+        routes.get(
+            "/v1/ws", Endpoint("socket", for: .runWorkflows, or: [.readWorkflows, .manageWorkflows, .decide]),
+            sockets.connect)
+    }
+
+    /// Adds the OpenAPI document. It describes the endpoints that have been added so far.
+    func addDescription(to routes: inout Routes) {
         let description = routes.openAPI(version: version, schemas: APISchemas.all(workflows)).jsonBytes
         routes.get("/openapi.json", Endpoint("openapi")) { _, _ in .json(.ok, text: description) }
     }
 
     private func addWorkflows(to routes: inout Routes) {
-        let wait = Endpoint.Parameter.text(
-            "wait", "How long to wait for the workflow to finish, such as 30s or 500ms. The maximum is 60s.",
-            pattern: "^([0-9]|[1-5][0-9]|60)s?$|^[0-9]{1,4}ms$")
+        let wait = Endpoint.Parameter.wait(for: "the workflow to finish")
         routes.post(
             "/v1/workflows",
             Endpoint(
@@ -53,6 +68,11 @@ struct GatewayAPI: Sendable {
                     .text("workflow", "Filters by workflow name."),
                     .text("status", "Filters by a comma-separated list of statuses.", pattern: APISchemas.statusList),
                     .time("since", "Returns only workflows that were accepted since this time."),
+                    .time("until", "Returns only workflows that were accepted before this time."),
+                    .text("owner", "Filters by the name of the user who started the workflow."),
+                    .text(
+                        "attributes", "Filters by search attributes, as a comma-separated list of name:value.",
+                        pattern: "^,*([A-Za-z0-9._-]{1,100}:[^,]*(,+|$))*$"),
                     .text("after", "The `next` cursor of the previous page.", pattern: GatewayAPI.cursor),
                     .number("limit", "The maximum number of workflows to return.", in: 1...1_000, default: 50),
                 ], answer: .reference("WorkflowList")), lists.workflows)
@@ -71,7 +91,6 @@ struct GatewayAPI: Sendable {
             "cancel", "Cancels a workflow. A finished workflow is not changed.", for: .runWorkflows,
             or: [.manageWorkflows],
             answer: .reference("Workflow"))
-        routes.delete("/v1/workflows/{id}", cancel.named("delete"), status.cancel)
         routes.post("/v1/workflows/{id}/cancel", cancel, status.cancel)
         routes.post(
             "/v1/workflows/{id}/resume",
@@ -271,14 +290,6 @@ struct GatewayAPI: Sendable {
         for file in PageFile.all {
             routes.get(RouterPath(file.path), Endpoint("page")) { _, _ in file.response }
         }
-    }
-}
-
-extension Endpoint {
-    fileprivate func named(_ name: String) -> Endpoint {
-        var copy = self
-        copy.name = name
-        return copy
     }
 }
 

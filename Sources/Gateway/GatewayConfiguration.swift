@@ -2,6 +2,7 @@ package import OrchestraAgents
 package import OrchestraCore
 package import OrchestraEventLog
 package import OrchestraGrains
+package import OrchestraSessions
 package import OrchestraTLS
 
 /// The address, access rules and limits of a gateway.
@@ -38,6 +39,12 @@ package struct GatewayConfiguration: Sendable {
     package var grains: [GrainType: [String: GrainCallRequest.Kind]] = [:]
     /// The cluster's blob store, or `nil` if inputs must fit into a record.
     package var blobStore: (any BlobStore)?
+    /// The extensions that the gateway runs.
+    package var extensions: [any GatewayExtension.Type] = []
+    /// The values of the `extension.*` settings, keyed by the rest of their names.
+    package var extensionSettings: [String: String] = [:]
+    /// The URLs that subscriptions may use for webhooks.
+    package var webhooks = WebhookPolicy()
     /// The program's version.
     package var version = ""
     /// Returns the reason why the cluster cannot accept new work, such as a damaged topic or a stopped partition, or
@@ -102,6 +109,15 @@ package struct GatewayLimits: Sendable, Hashable {
     package var maximumWaits = 4096
     /// The maximum number of concurrent event streams. Further requests get 503.
     package var maximumStreams = 8192
+    /// The maximum number of WebSocket connections. Further requests get 503.
+    package var maximumSockets = 10_000
+    /// The maximum number of inboxes, workflows and conversations that all WebSocket connections follow together.
+    package var maximumSocketStreams = 32_768
+    /// The maximum total size of the messages that wait for WebSocket clients to read them. Beyond it, a client that
+    /// would add more is disconnected.
+    package var maximumUnsentSocketBytes = 256 << 20
+    /// The maximum size of a message from a WebSocket client.
+    package var maximumSocketMessageSize = 256 << 10
     /// The maximum number of requests per second from each caller, or `nil` for no limit.
     package var requestsPerSecond: Int?
     /// The maximum value of the `wait` parameter.

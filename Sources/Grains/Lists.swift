@@ -82,6 +82,17 @@ extension Turn {
     /// Returns the number of elements in a list, including those that this turn has appended.
     public func count<Element>(of list: DurableList<Element>) -> Int { count(ofList: list.name) }
 
+    /// Returns the encoded elements of a list from an index to its end.
+    package func allElements(ofList list: String, from first: Int = 0) -> [Bytes] {
+        var elements: [Bytes] = []
+        while case let page = readElements(ofList: list, from: first + elements.count, limit: 1_000).elements,
+            !page.isEmpty
+        {
+            elements += page
+        }
+        return elements
+    }
+
     private func count(ofList list: String) -> Int {
         (outputs.cleared.contains(list) ? 0 : lists.count(of: list)) + outputs.appended[list, default: []].count
     }

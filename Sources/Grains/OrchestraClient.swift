@@ -13,6 +13,8 @@ public struct OrchestraClient: Sendable {
     package private(set) var handler: any GrainCallHandler
     /// The tenant whose grains and workflows the client reaches, or `nil` for all tenants.
     package var tenant: Tenant?
+    /// The identity that the client's calls carry.
+    package private(set) var caller = Caller.anonymous
     /// The owner id to which lists of workflows are limited, or `nil` for all owners.
     package var listedOwner: String?
     /// The cluster's blob store, or `nil` if all values must fit into records.
@@ -46,8 +48,30 @@ public struct OrchestraClient: Sendable {
     package func acting(as caller: Caller, in tenant: Tenant?) -> OrchestraClient {
         var client = self
         client.tenant = tenant
-        if caller != .anonymous { client.handler = IdentifiedCalls(next: handler, caller: caller) }
+        if caller != .anonymous {
+            (client.handler, client.caller) = (IdentifiedCalls(next: handler, caller: caller), caller)
+        }
         return client
+    }
+
+    /// Returns a client whose calls continue a trace.
+    ///
+    /// - Parameter traceParent: The W3C `traceparent` of the span that makes the calls.
+    package func traced(as traceParent: String) -> OrchestraClient {
+        var client = self
+        client.handler = TracedCalls(next: handler, traceParent: traceParent)
+        return client
+    }
+
+    private struct TracedCalls: GrainCallHandler {
+        let next: any GrainCallHandler
+        let traceParent: String
+
+        func handle(_ request: GrainCallRequest) async throws(OrchestraError) -> GrainCallReply {
+            var request = request
+            request.traceParent = request.traceParent ?? traceParent
+            return try await next.handle(request)
+        }
     }
 
     private struct IdentifiedCalls: GrainCallHandler {

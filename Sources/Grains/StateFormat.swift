@@ -77,10 +77,14 @@ extension StateFormat where G: Codable {
     ///   fail with an error that names the property. Use a new property name, or implement `init(from:)`.
     public static var json: StateFormat {
         let coder = JSONStateCoder { G() }
+        let isErasable = G.self is any ErasableGrain.Type
         return StateFormat(
             codec: .json, register: { _, _ in },
             encode: { grain, previous, _ in
-                EncodedState(codec: .json, schemaID: nil, bytes: try coder.encode(grain) { try previous()?.bytes })
+                let bytes = try coder.encode(grain) { try previous()?.bytes }
+                var state = EncodedState(codec: .json, schemaID: nil, bytes: bytes)
+                if isErasable { state.listing = (grain as? any ErasableGrain)?.listing }
+                return state
             },
             decode: { state, _ in try coder.decode(state.bytes) },
             decodeSuspending: { state, _ in try coder.decode(state.bytes) })

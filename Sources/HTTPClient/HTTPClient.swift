@@ -6,7 +6,8 @@ import OrchestraCore
 /// transfer immediately.
 ///
 /// The client does not follow redirects. It reads proxy settings from the same environment variables as curl
-/// (`http_proxy`, `https_proxy` and `no_proxy`), but never uses a proxy for loopback addresses.
+/// (`http_proxy`, `https_proxy` and `no_proxy`), but never uses a proxy for loopback addresses. `SSL_CERT_FILE` names a
+/// file that replaces the system's trusted certificates.
 public final class HTTPClient: Sendable {
     /// The limits and defaults of a client.
     public struct Configuration: Sendable {

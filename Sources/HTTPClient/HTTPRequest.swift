@@ -19,7 +19,7 @@ public struct HTTPRequest: Sendable {
     public var needsNewConnection = false
     /// Whether the request may be sent to loopback, private and link-local addresses. The default is `true`.
     ///
-    /// Set it to `false` to prevent server-side request forgery.
+    /// Set it to `false` to prevent server-side request forgery. The request then uses no proxy.
     public var allowsInternalAddresses = true
     /// The credentials with which the request is signed for S3, or `nil` to send it unsigned.
     package var awsSignature: AWSSignature?

@@ -1,3 +1,4 @@
+import Foundation
 import OrchestraCCurl
 import OrchestraCore
 import Synchronization
@@ -27,6 +28,11 @@ final class Transfer: @unchecked Sendable {
     deinit {
         curl_slist_free_all(headerList)
         errorText.deallocate()
+    }
+
+    /// The file that replaces the system's trusted roots. The curl command reads this variable, but libcurl does not.
+    private static let trustedRoots = ProcessInfo.processInfo.environment["SSL_CERT_FILE"].flatMap {
+        $0.isEmpty ? nil : $0
     }
 
     /// The method and the URL without credentials or query, for use in error messages.
@@ -59,6 +65,7 @@ final class Transfer: @unchecked Sendable {
         ccurl_set_long(handle, CURLOPT_NOSIGNAL, 1)
         ccurl_set_string(handle, CURLOPT_PROTOCOLS_STR, "http,https")
         ccurl_set_string(handle, CURLOPT_NOPROXY, noProxy)
+        if let file = Transfer.trustedRoots { ccurl_set_string(handle, CURLOPT_CAINFO, file) }
         ccurl_set_long(handle, CURLOPT_SUPPRESS_CONNECT_HEADERS, 1)
         ccurl_set_long(handle, CURLOPT_TCP_NODELAY, 1)
         ccurl_set_long(handle, CURLOPT_CONNECTTIMEOUT_MS, Transfer.milliseconds(request.connectTimeout))
@@ -69,16 +76,7 @@ final class Transfer: @unchecked Sendable {
             ccurl_set_string(handle, CURLOPT_USERNAME, signature.accessKey)
             ccurl_set_string(handle, CURLOPT_PASSWORD, signature.secretKey)
         }
-        if !request.allowsInternalAddresses {
-            // Check the connected address instead of the host name, because DNS can return any address at any time.
-            ccurl_set_pointer(handle, CURLOPT_PREREQDATA, me)
-            ccurl_set_before_request(handle) { context, address, _, _, _ in
-                guard let context, let address else { return Int32(CURL_PREREQFUNC_ABORT) }
-                let transfer = Unmanaged<Transfer>.fromOpaque(context).takeUnretainedValue()
-                return transfer.isAllowed(String(cString: address))
-                    ? Int32(CURL_PREREQFUNC_OK) : Int32(CURL_PREREQFUNC_ABORT)
-            }
-        }
+        if !request.allowsInternalAddresses { rejectInternalAddresses(handle) }
         ccurl_set_list(handle, CURLOPT_HTTPHEADER, headerList)
         guard !request.url.utf8.contains(0), ccurl_set_string(handle, CURLOPT_URL, request.url) == CURLE_OK else {
             throw HTTPError(.invalidRequest, "\(name): the URL is invalid")
@@ -107,6 +105,31 @@ final class Transfer: @unchecked Sendable {
     func fail(_ error: HTTPError) {
         receiver.finish(error)
         handle = nil
+    }
+
+    /// Checks addresses instead of the host name, because DNS can return any address at any time.
+    private func rejectInternalAddresses(_ handle: UnsafeMutableRawPointer) {
+        let me = Unmanaged.passUnretained(self).toOpaque()
+        // A proxy would hide the address of the server.
+        ccurl_set_string(handle, CURLOPT_NOPROXY, "*")
+        // Check before connecting, so that the errors do not reveal which internal ports are open.
+        ccurl_set_pointer(handle, CURLOPT_OPENSOCKETDATA, me)
+        ccurl_set_open_socket(handle) { context, _, address in
+            var text = [CChar](repeating: 0, count: 128)
+            guard let context, ccurl_address_text(address, &text, Int32(text.count)) != 0 else { return -1 }
+            let transfer = Unmanaged<Transfer>.fromOpaque(context).takeUnretainedValue()
+            let numeric = String(decoding: text.prefix { $0 != 0 }.map(UInt8.init(bitPattern:)), as: UTF8.self)
+            return transfer.isAllowed(numeric) ? ccurl_open_socket(address) : -1
+        }
+        // Check again before sending, because the request can reuse a connection that another request opened.
+        ccurl_set_pointer(handle, CURLOPT_PREREQDATA, me)
+        ccurl_set_before_request(handle) { context, address, _, _, _ in
+            guard let context, let address else { return Int32(CURL_PREREQFUNC_ABORT) }
+            let transfer = Unmanaged<Transfer>.fromOpaque(context).takeUnretainedValue()
+            transfer.abortError = nil
+            return transfer.isAllowed(String(cString: address))
+                ? Int32(CURL_PREREQFUNC_OK) : Int32(CURL_PREREQFUNC_ABORT)
+        }
     }
 
     private func setMethod(_ handle: UnsafeMutableRawPointer) throws(HTTPError) {

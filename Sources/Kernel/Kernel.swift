@@ -20,6 +20,8 @@ public struct Kernel: Sendable {
 
     /// The model that responds to prompts. If it is `nil`, only native functions can run.
     public var chatCompletion: (any ChatCompletion)?
+    /// The model that ``embed(_:budget:)`` uses. If it is `nil`, memory and knowledge are searched by keywords only.
+    public var embeddingModel: (any EmbeddingModel)?
     /// The key that selects an entry from the `execution_settings` of a prompt.
     public var serviceID: String
     /// The middleware for prompts, model requests and function calls, in the order in which it runs.
@@ -41,6 +43,10 @@ public struct Kernel: Sendable {
     package var caller = Caller.anonymous
     /// The worker's client for the task. This module does not know its type.
     package var cluster: (any Sendable)?
+    /// The worker's access to memory and knowledge. This module does not know its type.
+    package var retrieval: (any Sendable)?
+    /// The name under which the embedding model is configured, which can have its own price.
+    package var embeddingReference: String?
     /// Applies budgets and rate limits before each model request.
     package var limiter: (any ModelRequestLimiter)?
     /// Records the function calls of this kernel and its copies while they run a task.

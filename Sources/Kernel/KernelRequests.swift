@@ -68,7 +68,7 @@ extension Kernel {
         if request.settings.model != nil { request.settings.model = model }
         let settle = try await limiter?.admit(&request, model: pricedName, prices: prices)
         let started = ContinuousClock.now
-        let operation = AgentTelemetry.ChatOperation(provider: client.providerName, requestModel: model)
+        let operation = AgentTelemetry.ModelOperation(provider: client.providerName, requestModel: model)
         let response: ChatResponse
         do throws(ModelError) {
             response = try await traced(operation.spanName, ofKind: .client) { span throws(ModelError) in
@@ -81,7 +81,7 @@ extension Kernel {
                 if !(client is ExtractiveSummaryModel) {
                     response.usage = prices.priced(response.completeUsage(for: request), of: pricedName)
                 }
-                operation.describe(response, in: span)
+                operation.describe(model: response.model, response.usage, in: span)
                 return response
             }
         } catch {
@@ -92,7 +92,7 @@ extension Kernel {
             logger.debug("\(operation.spanName)", metadata: [AgentTelemetry.Name.errorType: "\(error.code)"])
             throw error
         }
-        operation.record(response, duration: started.duration(to: .now))
+        operation.record(model: response.model, response.usage, duration: started.duration(to: .now))
         recorder?.record(model: response.model)
         await settle?(response.usage?.isEstimated == true ? nil : response.usage)
         logger.debug("\(operation.spanName)", metadata: operation.metadata(response))

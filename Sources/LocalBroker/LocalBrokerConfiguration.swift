@@ -52,8 +52,9 @@ package struct LocalBrokerConfiguration: Sendable {
     /// Whether each commit is flushed to disk with `fsync`. If this is `false`, acknowledged data survives a process
     /// crash but not a power failure.
     package var syncsToDisk = false
-    /// Whether a Metadata request for an unknown topic creates the topic (Kafka: `auto.create.topics.enable`).
-    package var autoCreatesTopics = false
+    /// The topics that a producer's Metadata request creates if they do not exist. Unlike Kafka's
+    /// `auto.create.topics.enable`, this does not apply to all topics.
+    package var autoCreatedTopics: Set<String> = []
     /// The partition count of topics that are created without one (Kafka: `num.partitions`).
     package var defaultPartitionCount: Int32 = 1
     /// The time for which an unused transactional ID is kept (Kafka: `transactional.id.expiration.ms`).

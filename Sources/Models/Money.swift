@@ -114,7 +114,7 @@ package struct ModelPrices: Sendable, Hashable {
     package func price(of model: String) throws(ModelError) -> Price {
         guard let price = prices[model.lowercased()] ?? prices["*"] else {
             throw ModelError(
-                .badConfiguration, "The model \"\(model)\" has no price, but the agent has a cost limit or a budget.",
+                .badConfiguration, "The model \"\(model)\" has no price, but a cost limit or a budget applies.",
                 nextStep: "Add \(model)=INPUT/OUTPUT to agent.prices, with the prices per million tokens.")
         }
         return price

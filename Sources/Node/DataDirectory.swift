@@ -10,6 +10,7 @@ package import OrchestraCore
 ///   broker/         the local broker's and registry's database
 ///   logs/           one file for each child
 ///   nodes/          the last generation of each node, and the lock of each silo
+///   state/          the local stores of each silo
 /// ```
 package struct DataDirectory: Sendable {
     package let path: String
@@ -17,6 +18,8 @@ package struct DataDirectory: Sendable {
     package var clusterFile: String { path + "/cluster.json" }
     package var brokerDirectory: String { path + "/broker" }
     package var logDirectory: String { path + "/logs" }
+    /// The directory with a folder of local stores for each silo.
+    var stateDirectory: String { path + "/state" }
     var nodeDirectory: String { path + "/nodes" }
     private var lockFile: String { path + "/up.lock" }
 
@@ -63,7 +66,7 @@ package struct DataDirectory: Sendable {
     /// - Returns: The lock and the most recent generations that held it, or `nil` if another process holds the lock or
     ///   the file system does not support locks.
     func lock(silo: String, generation: Int64) -> (lock: DataDirectoryLock, ended: [Int64])? {
-        let file = open("\(nodeDirectory)/\(silo).lock", O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
+        let file = open(lockFile(ofSilo: silo), O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
         guard file >= 0 else { return nil }
         let lock = DataDirectoryLock(file: file)
         guard flock(file, LOCK_EX | LOCK_NB) == 0 else { return nil }
@@ -75,6 +78,14 @@ package struct DataDirectory: Sendable {
         return (lock, slots.filter { $0 != 0 })
     }
 
+    /// Returns the directories with the local stores of silos that are not running.
+    func stateDirectoriesOfStoppedSilos() -> [String] {
+        let silos = (try? FileManager.default.contentsOfDirectory(atPath: stateDirectory)) ?? []
+        return silos.filter { Self.isHeld(lockFile(ofSilo: $0)) == false }.map { "\(stateDirectory)/\($0)" }
+    }
+
+    private func lockFile(ofSilo silo: String) -> String { "\(nodeDirectory)/\(silo).lock" }
+
     /// Retries briefly, because commands such as `run` test the lock by acquiring it.
     private static func acquireLock(_ file: Int32) -> Bool {
         for attempt in 0..<10 {
@@ -85,9 +96,12 @@ package struct DataDirectory: Sendable {
     }
 
     /// Whether a cluster is currently running in this directory.
-    var isLocked: Bool {
-        let file = open(lockFile, O_RDWR | O_CLOEXEC)
-        guard file >= 0 else { return false }
+    var isLocked: Bool { Self.isHeld(lockFile) == true }
+
+    /// Returns whether a process holds the lock of a file, or `nil` if the file cannot be opened.
+    private static func isHeld(_ path: String) -> Bool? {
+        let file = open(path, O_RDWR | O_CLOEXEC)
+        guard file >= 0 else { return nil }
         defer { close(file) }
         return flock(file, LOCK_SH | LOCK_NB) != 0
     }

@@ -1,8 +1,13 @@
 import OrchestraAgentFiles
 public import OrchestraAgents
 public import OrchestraCore
+import OrchestraDiscord
+public import OrchestraGateway
 public import OrchestraGrains
+public import OrchestraKnowledge
 public import OrchestraModels
+import OrchestraOperations
+import OrchestraSessions
 import OrchestraSilo
 public import OrchestraWorkflows
 
@@ -17,11 +22,20 @@ public import OrchestraWorkflows
 ///
 /// To build a complete command-line program from the same definitions, use `OrchestraApplication`.
 public struct Orchestra: Sendable {
+    /// The runtime's grain types that every application has in addition to the workflow grain.
+    static let runtimeGrains =
+        ConversationParts.grains + SessionParts.grains + ExtensionParts.grains + KnowledgeParts.grains
+
     package let grains: [any Grain.Type]
-    package let workflows: [any Workflow.Type]
+    package private(set) var workflows: [any Workflow.Type]
     package private(set) var agents: [Agent]
     let model: (any ChatCompletion)?
+    let embeddingModel: (any EmbeddingModel)?
+    let vectorStore: (any VectorStore)?
     let topics: [TopicRoute]
+    let gatewayExtensions: [any GatewayExtension.Type]
+    /// The grain types that callers of a gateway must not reach, because they belong to the runtime or an extension.
+    let hiddenGrains: [any Grain.Type]
     /// The application's workflows, excluding the built-in ones.
     package let ownWorkflows: [any Workflow.Type]
 
@@ -34,15 +48,29 @@ public struct Orchestra: Sendable {
     ///   - agents: The application's agents. The built-in `summarizer` is always included.
     ///   - activities: The application's activities.
     ///   - topics: The external topics that the application consumes or publishes to.
+    ///   - gatewayExtensions: The routes and services that the application adds to its gateways. The built-in
+    ///     `discord` extension is always included.
     ///   - model: The default model. By default, the configuration and the environment select it.
+    ///   - embeddingModel: The model for memory and knowledge. By default, `agent.embedding.model` selects it.
+    ///   - vectorStore: The store for knowledge collections. The default is an `EmbeddedVectorStore`.
     public init(
         grains: [any Grain.Type] = [], workflows: [any Workflow.Type] = [], agents: [Agent] = [],
-        activities: [any AnyActivity] = [], topics: [TopicRoute] = [], model: (any ChatCompletion)? = nil
+        activities: [any AnyActivity] = [], topics: [TopicRoute] = [],
+        gatewayExtensions: [any GatewayExtension.Type] = [], model: (any ChatCompletion)? = nil,
+        embeddingModel: (any EmbeddingModel)? = nil, vectorStore: (any VectorStore)? = nil
     ) {
-        (self.model, self.topics) = (model, topics)
-        self.grains = ConversationParts.grains + grains
-        self.agents = [.summarizer] + agents.flatMap(\.parts) + activities.map(Agent.init)
-        self.workflows = WorkflowCatalog.builtIn + ConversationParts.workflows + workflows
+        (self.model, self.topics, self.embeddingModel, self.vectorStore) = (model, topics, embeddingModel, vectorStore)
+        self.gatewayExtensions = [DiscordGateway.self] + gatewayExtensions
+        hiddenGrains = Orchestra.runtimeGrains + self.gatewayExtensions.flatMap { $0.grains }
+        self.grains = hiddenGrains + grains
+        self.agents =
+            [.summarizer] + agents.withHelpers
+            + (activities + [WebhookSender.declaration] + KnowledgeParts.activities + OperationParts.activities).map(
+                Agent.init)
+        self.workflows =
+            WorkflowCatalog.builtIn + ConversationParts.workflows + SessionParts.workflows + KnowledgeParts.workflows
+            + OperationParts.workflows
+            + workflows + self.agents.workflows(besides: workflows)
         ownWorkflows = workflows
     }
 
@@ -54,7 +82,8 @@ public struct Orchestra: Sendable {
     /// - Throws: `OrchestraError` with `badConfiguration` for a mistake in a file. The message names the file and line.
     public func addingAgents(inFolder folder: String) throws(OrchestraError) -> Orchestra {
         var application = self
-        application.agents += try AgentFiles.load(from: folder, alongside: agents).flatMap(\.parts)
+        application.agents = try (agents + AgentFiles.load(from: folder, alongside: agents)).withHelpers
+        application.workflows += application.agents.workflows(besides: workflows)
         return application
     }
 

@@ -27,6 +27,12 @@ static const unsigned char work_js[] = {
 static const unsigned char chat_js[] = {
 #embed "www/chat.js"
 };
+static const unsigned char socket_js[] = {
+#embed "www/socket.js"
+};
+static const unsigned char session_js[] = {
+#embed "www/session.js"
+};
 
 #define SCRIPT "text/javascript; charset=utf-8"
 
@@ -39,6 +45,8 @@ static const struct orchestra_page_file files[] = {
     {"/page/workflows.js", SCRIPT, workflows_js, sizeof workflows_js},
     {"/page/work.js", SCRIPT, work_js, sizeof work_js},
     {"/page/chat.js", SCRIPT, chat_js, sizeof chat_js},
+    {"/page/socket.js", SCRIPT, socket_js, sizeof socket_js},
+    {"/page/session.js", SCRIPT, session_js, sizeof session_js},
     {NULL, NULL, NULL, 0},
 };
 

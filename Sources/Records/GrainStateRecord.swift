@@ -40,7 +40,8 @@ package struct GrainStateRecord: AvroRecord {
                 {"name": "status", "type": "string"},
                 {"name": "at", "type": {"type": "long", "logicalType": "timestamp-millis"}, "doc": "The start time, by which search results are sorted."},
                 {"name": "awaitsApproval", "type": "boolean", "doc": "Whether the grain is waiting for a person."},
-                {"name": "owner", "type": ["null", "string"], "default": null, "doc": "The owner id of the user who started the workflow."}
+                {"name": "owner", "type": ["null", "string"], "default": null, "doc": "The owner id of the user who started the workflow."},
+                {"name": "attributes", "type": {"type": "map", "values": "string"}, "default": {}, "doc": "The workflow's search attributes."}
               ]}], "default": null, "doc": "The metadata by which searches find the grain, or null to exclude it from searches."}
           ]
         }
@@ -252,19 +253,23 @@ package struct GrainListing: AvroSerializable {
     package var awaitsApproval: Bool
     /// The owner id of the user who started the workflow.
     package var owner: String?
+    /// The workflow's search attributes.
+    package var attributes: [String: String]
 
     package init(
         name: String,
         status: String,
         at: Timestamp,
         awaitsApproval: Bool,
-        owner: String? = nil
+        owner: String? = nil,
+        attributes: [String: String] = [:]
     ) {
         self.name = name
         self.status = status
         self.at = at
         self.awaitsApproval = awaitsApproval
         self.owner = owner
+        self.attributes = attributes
     }
 
     package init(from reader: inout AvroReader) throws(AvroError) {
@@ -273,6 +278,7 @@ package struct GrainListing: AvroSerializable {
         at = try reader.readTimestamp()
         awaitsApproval = try reader.readBoolean()
         owner = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
+        attributes = try reader.readMap { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
     }
 
     package func write(to writer: inout AvroWriter) {
@@ -281,6 +287,7 @@ package struct GrainListing: AvroSerializable {
         writer.writeTimestamp(at)
         writer.writeBoolean(awaitsApproval)
         writer.writeOptional(owner, nullBranch: 0) { writer, value in writer.writeString(value) }
+        writer.writeMap(attributes) { writer, value in writer.writeString(value) }
     }
 
     package init(resolving value: AvroValue) throws(AvroError) {
@@ -289,5 +296,6 @@ package struct GrainListing: AvroSerializable {
         at = try value.field("at") { value throws(AvroError) in try value.timestampValue() }
         awaitsApproval = try value.field("awaitsApproval") { value throws(AvroError) in try value.booleanValue() }
         owner = try value.field("owner") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
+        attributes = try value.field("attributes") { value throws(AvroError) in try value.mapValue { value throws(AvroError) in try value.stringValue() } }
     }
 }

@@ -95,7 +95,10 @@ package struct WorkflowState: AvroRecord {
                 {"name": "permitID", "type": "string", "doc": "The request for the permit, as id/step@run."},
                 {"name": "isGranted", "type": "boolean", "default": false}
               ]}], "default": null, "doc": "The permit that the workflow must release when it ends."},
-            {"name": "queryValues", "type": {"type": "map", "values": "string"}, "default": {}, "doc": "The JSON values that callers can query, by name."}
+            {"name": "queryValues", "type": {"type": "map", "values": "string"}, "default": {}, "doc": "The JSON values that callers can query, by name."},
+            {"name": "searchAttributes", "type": {"type": "map", "values": "string"}, "default": {}, "doc": "The values by which lists find the workflow, by name."},
+            {"name": "deletedAt", "type": ["null", {"type": "long", "logicalType": "timestamp-millis"}], "default": null, "doc": "The time at which the previous workflow with this id was deleted, until the id is used again."},
+            {"name": "erasedCount", "type": ["null", "int"], "default": null, "doc": "While a deletion is in progress, the number of dependent grains that have been told about it."}
           ]
         }
         """#
@@ -142,6 +145,12 @@ package struct WorkflowState: AvroRecord {
     package var permit: FlowPermit?
     /// The JSON values that callers can query, by name.
     package var queryValues: [String: String]
+    /// The values by which lists find the workflow, by name.
+    package var searchAttributes: [String: String]
+    /// The time at which the previous workflow with this id was deleted, until the id is used again.
+    package var deletedAt: Timestamp?
+    /// While a deletion is in progress, the number of dependent grains that have been told about it.
+    package var erasedCount: Int32?
 
     package init(
         workflow: String,
@@ -167,7 +176,10 @@ package struct WorkflowState: AvroRecord {
         priority: Int32 = 0,
         fairnessKey: String = "",
         permit: FlowPermit? = nil,
-        queryValues: [String: String] = [:]
+        queryValues: [String: String] = [:],
+        searchAttributes: [String: String] = [:],
+        deletedAt: Timestamp? = nil,
+        erasedCount: Int32? = nil
     ) {
         self.workflow = workflow
         self.inputDigest = inputDigest
@@ -193,6 +205,9 @@ package struct WorkflowState: AvroRecord {
         self.fairnessKey = fairnessKey
         self.permit = permit
         self.queryValues = queryValues
+        self.searchAttributes = searchAttributes
+        self.deletedAt = deletedAt
+        self.erasedCount = erasedCount
     }
 
     package init(from reader: inout AvroReader) throws(AvroError) {
@@ -220,6 +235,9 @@ package struct WorkflowState: AvroRecord {
         fairnessKey = try reader.readString()
         permit = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readRecord(FlowPermit.self) }
         queryValues = try reader.readMap { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
+        searchAttributes = try reader.readMap { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
+        deletedAt = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readTimestamp() }
+        erasedCount = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readInt() }
     }
 
     package func write(to writer: inout AvroWriter) {
@@ -247,6 +265,9 @@ package struct WorkflowState: AvroRecord {
         writer.writeString(fairnessKey)
         writer.writeOptional(permit, nullBranch: 0) { writer, value in value.write(to: &writer) }
         writer.writeMap(queryValues) { writer, value in writer.writeString(value) }
+        writer.writeMap(searchAttributes) { writer, value in writer.writeString(value) }
+        writer.writeOptional(deletedAt, nullBranch: 0) { writer, value in writer.writeTimestamp(value) }
+        writer.writeOptional(erasedCount, nullBranch: 0) { writer, value in writer.writeInt(value) }
     }
 
     package init(resolving value: AvroValue) throws(AvroError) {
@@ -274,6 +295,9 @@ package struct WorkflowState: AvroRecord {
         fairnessKey = try value.field("fairnessKey") { value throws(AvroError) in try value.stringValue() }
         permit = try value.field("permit") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try FlowPermit(resolving: value) } }
         queryValues = try value.field("queryValues") { value throws(AvroError) in try value.mapValue { value throws(AvroError) in try value.stringValue() } }
+        searchAttributes = try value.field("searchAttributes") { value throws(AvroError) in try value.mapValue { value throws(AvroError) in try value.stringValue() } }
+        deletedAt = try value.field("deletedAt") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.timestampValue() } }
+        erasedCount = try value.field("erasedCount") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.intValue() } }
     }
 }
 

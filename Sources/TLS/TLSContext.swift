@@ -67,6 +67,19 @@ package final class TLSContext: Sendable {
         try useKey(key)
     }
 
+    /// Creates a context for connections to public servers. It accepts TLS 1.2 and 1.3, and trusts the system's roots.
+    package static func publicClient() throws(TLSError) -> TLSContext {
+        prepareLibrary()
+        guard let pointer = SSL_CTX_new(TLS_client_method()) else {
+            throw .last(.library, otherwise: "OpenSSL is out of memory")
+        }
+        let context = TLSContext(.client, taking: pointer)
+        try context.check(copenssl_require_tls12(pointer), .library, "OpenSSL does not support TLS 1.2")
+        SSL_CTX_set_verify(pointer, SSL_VERIFY_PEER, nil)
+        try context.check(SSL_CTX_set_default_verify_paths(pointer), .trustRoots, "the system has no trusted roots")
+        return context
+    }
+
     /// Takes ownership of an existing OpenSSL context. Tests use this to supply other settings.
     init(_ side: Side, taking pointer: OpaquePointer) {
         (self.side, self.pointer) = (side, pointer)

@@ -35,8 +35,11 @@ package final class TLSHandler: ChannelDuplexHandler {
     private var hasPeerEnded = false
 
     /// Creates a handler. Throws ``TLSError`` if OpenSSL is out of memory.
-    package init(_ context: TLSContext) throws(TLSError) {
+    ///
+    /// - Parameter host: The name that the server's certificate must have. By default, the caller checks the names.
+    package init(_ context: TLSContext, host: String? = nil) throws(TLSError) {
         session = try TLSSession(context)
+        if let host { try session.expect(host: host) }
     }
 
     /// The URIs in the subject alternative names of the peer's certificate. They are available after the handshake.

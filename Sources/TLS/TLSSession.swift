@@ -47,6 +47,15 @@ package final class TLSSession {
 
     deinit { SSL_free(connection) }
 
+    /// Requires the server's certificate to be valid for a host name or an IP address. Call it before the handshake.
+    package func expect(host: String) throws(TLSError) {
+        if X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(connection), host) == 1 { return }
+        ERR_clear_error()
+        guard SSL_set1_host(connection, host) == 1, copenssl_set_server_name(connection, host) == 1 else {
+            throw .last(.library, otherwise: "\"\(host)\" is not a valid host name")
+        }
+    }
+
     // MARK: Ciphertext
 
     /// Buffers ciphertext that was received from the peer.

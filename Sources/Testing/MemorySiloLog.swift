@@ -37,8 +37,9 @@ package struct MemorySiloLog: SiloLog {
 
     package func commitOffsets(_ offsets: [TopicPartition: Int64]) async throws(EventLogError) {}
 
-    package func openChangelog(of partition: Int32) async throws(EventLogError) -> any RecordSource {
-        log.reader(of: TopicPartition(topic: Topics.state, partition: partition))
+    package func openChangelog(of partition: Int32, at offset: Int64) async throws(EventLogError) -> any RecordSource {
+        let place = TopicPartition(topic: Topics.state, partition: partition)
+        return offset == 0 ? log.reader(of: place) : log.reader(at: [place: offset])
     }
 
     package func openInputs(at offsets: [TopicPartition: Int64]) async throws(EventLogError) -> any RecordSource {

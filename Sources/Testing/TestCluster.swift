@@ -2,8 +2,12 @@
 @_exported public import OrchestraCore
 @_exported public import OrchestraGrains
 @_exported public import OrchestraKernel
+@_exported public import OrchestraKnowledge
 @_exported public import OrchestraModels
+@_exported public import OrchestraOperations
 @_exported public import OrchestraRecords
+@_exported public import OrchestraSessions
+@_exported public import OrchestraTeams
 @_exported public import OrchestraWorkflows
 
 /// An in-process cluster with a virtual clock, for testing an application.
@@ -43,23 +47,29 @@ public final class TestCluster: Sendable {
     ///     only summarizes text.
     ///   - prompts: The path of a folder of prompt functions, as in `agent.prompts`. By default, only the built-in
     ///     prompts are available.
+    ///   - embeddingModel: The model for memory and knowledge, typically a ``WordEmbeddings``. By default, they are
+    ///     searched by keywords only.
+    ///   - vectorStore: The store for knowledge collections. The default is an `EmbeddedVectorStore`.
     /// - Throws: `OrchestraError` with `badConfiguration` if the application would also fail to start in a real
     ///   cluster.
     public convenience init(
         grains: [any Grain.Type] = [], workflows: [any Workflow.Type] = [], agents: [Agent] = [],
-        activities: [any AnyActivity] = [], model: (any ChatCompletion)? = nil, prompts: String? = nil
+        activities: [any AnyActivity] = [], model: (any ChatCompletion)? = nil, prompts: String? = nil,
+        embeddingModel: (any EmbeddingModel)? = nil, vectorStore: (any VectorStore)? = nil
     ) async throws {
         try await self.init(
             grains: grains, workflows: workflows, agents: agents, activities: activities, model: model,
-            prompts: prompts, limits: GrainLimits())
+            prompts: prompts, embeddingModel: embeddingModel, vectorStore: vectorStore, limits: GrainLimits())
     }
 
     package init(
         grains: [any Grain.Type] = [], workflows: [any Workflow.Type] = [], agents: [Agent] = [],
         activities: [any AnyActivity] = [], model: (any ChatCompletion)? = nil, prompts: String? = nil,
-        limits: GrainLimits
+        embeddingModel: (any EmbeddingModel)? = nil, vectorStore: (any VectorStore)? = nil, limits: GrainLimits
     ) async throws {
-        world = try TestWorld(model: model ?? ExtractiveSummaryModel(), prompts: prompts, limits: limits)
+        world = try TestWorld(
+            model: model ?? ExtractiveSummaryModel(), prompts: prompts, embeddingModel: embeddingModel,
+            vectorStore: vectorStore, limits: limits)
         client = OrchestraClient(handler: Owner(world), blobStore: world.blobStore)
         try await world.start(grains: grains, workflows: workflows, agents: agents + activities.map(Agent.init))
     }
@@ -104,6 +114,16 @@ public final class TestCluster: Sendable {
             fields.permissions = canManage ? [.read, .decide, .manage] : [.read, .decide]
         }
         return client.acting(as: direct, in: tenant)
+    }
+
+    /// Returns a user's session, with which a test can subscribe to notifications and read them.
+    ///
+    /// - Parameter caller: The user, who has the scope `workflows:read`. The default is the anonymous caller, who may
+    ///   read every notification that belongs to no tenant.
+    /// - Throws: `OrchestraError` if the session's key is invalid.
+    public func session(of caller: Caller = .anonymous) throws(OrchestraError) -> UserSession {
+        try UserSession(
+            of: caller.isRestricted ? caller.changing { $0.permissions = [.read] } : caller, cluster: client)
     }
 
     /// The current time on the virtual clock.

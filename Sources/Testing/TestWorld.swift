@@ -2,7 +2,9 @@ import Logging
 import OrchestraAgents
 import OrchestraCore
 import OrchestraEventLog
+import OrchestraOperations
 import OrchestraRecords
+import OrchestraSessions
 import OrchestraSilo
 import Synchronization
 
@@ -41,7 +43,10 @@ final class TestWorld: GrainCallHandler {
     private let logger = Logger(label: "orchestra.testing") { _ in SwiftLogNoOpLogHandler() }
     private let state = Mutex(State())
 
-    init(model: any ChatCompletion, prompts: String?, limits: GrainLimits) throws(OrchestraError) {
+    init(
+        model: any ChatCompletion, prompts: String?, embeddingModel: (any EmbeddingModel)?,
+        vectorStore: (any VectorStore)?, limits: GrainLimits
+    ) throws(OrchestraError) {
         self.limits = limits
         var kernel: Kernel
         do throws(KernelError) {
@@ -51,6 +56,8 @@ final class TestWorld: GrainCallHandler {
         }
         // Every model costs 10 per million input or output tokens.
         kernel.prices = ModelPrices(["*=10/10"]) ?? ModelPrices()
+        kernel.embeddingModel = embeddingModel
+        kernel.use(vectorStore)
         self.kernel = kernel
     }
 
@@ -59,7 +66,7 @@ final class TestWorld: GrainCallHandler {
     // MARK: Lifecycle
 
     func start(grains: [any Grain.Type], workflows: [any Workflow.Type], agents: [Agent]) async throws {
-        let agents = agents.flatMap(\.parts)
+        let agents = agents.withHelpers + (KnowledgeParts.activities + OperationParts.activities).map(Agent.init)
         let generation = state.withLock { state in
             state.generation += 1
             return state.generation
@@ -74,12 +81,16 @@ final class TestWorld: GrainCallHandler {
         configuration.blobStore = blobStore
         configuration.tick = .milliseconds(1)
         let catalog = try WorkflowCatalog(
-            WorkflowCatalog.builtIn + ConversationParts.workflows + workflows,
+            WorkflowCatalog.builtIn + ConversationParts.workflows + KnowledgeParts.workflows + OperationParts.workflows
+                + workflows
+                + agents.workflows(besides: workflows),
             agents: agents.routes, logger: logger,
-            alwaysReplays: true)
+            alwaysReplays: true, observer: SessionObserver())
         configuration.clocks = Clocks(wall: { [weak self] in self?.now ?? .now }, monotonic: { .now })
         let silo = try Silo(
-            configuration, grains: catalog.hosting(ConversationParts.grains + grains), coding: codec, logger: logger
+            configuration,
+            grains: catalog.hosting(ConversationParts.grains + SessionParts.grains + KnowledgeParts.grains + grains),
+            coding: codec, logger: logger
         ) {
             [log] in
             MemorySiloLog(log: log, partitionCount: 1)

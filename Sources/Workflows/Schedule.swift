@@ -161,7 +161,7 @@ public struct Schedule: Workflow, InternalProperties {
                 continue
             }
             if isMissed, catchUp != .all { handled = context.now }
-            guard try await isKeyActive(context, step: "key \(round)") else {
+            guard try await context.isKeyActive(step: "key \(round)") else {
                 try await pause(context, step: "pause \(round)")
                 handled = context.now
                 continue
@@ -211,21 +211,6 @@ public struct Schedule: Workflow, InternalProperties {
         }
     }
 
-    /// Returns whether the key under which the schedule runs is still valid. Other identities cannot be revoked.
-    private func isKeyActive(_ context: WorkflowContext, step: String) async throws -> Bool {
-        try await context.value(
-            StepCommand(
-                StepRequest(step, .query, IsKeyActive.name, timeout: .days(365)),
-                act: { turn, number in
-                    guard let id = turn.identity.keyID else { return "true" }
-                    try turn.tell(
-                        IsKeyActive.name, MessageCoding.encode(IsKeyActive(id: id, at: turn.now)),
-                        to: GrainID(type: IsKeyActive.grainType, key: IsKeyActive.grainKey),
-                        requestID: "\(turn.grain)#\(number)", replyTo: WorkflowGrain.stepReply)
-                    return nil
-                }))
-    }
-
     private func pause(_ context: WorkflowContext, step: String) async throws {
         let reason =
             "The schedule is paused because its API key was revoked or has expired. "
@@ -246,6 +231,25 @@ package struct IsKeyActive: GrainQuery {
     package var id: String
     /// The time to compare with the key's expiry.
     package var at: Timestamp
+
+    package init(id: String, at: Timestamp) { (self.id, self.at) = (id, at) }
+}
+
+extension WorkflowContext {
+    /// Returns whether an API key is valid. The default is the key under which the workflow runs, if it has one.
+    package func isKeyActive(_ id: String? = nil, step: String) async throws -> Bool {
+        try await value(
+            StepCommand(
+                StepRequest(step, .query, IsKeyActive.name, timeout: .days(365)),
+                act: { turn, number in
+                    guard let id = id ?? turn.identity.keyID else { return "true" }
+                    try turn.tell(
+                        IsKeyActive.name, MessageCoding.encode(IsKeyActive(id: id, at: turn.now)),
+                        to: GrainID(type: IsKeyActive.grainType, key: IsKeyActive.grainKey),
+                        requestID: "\(turn.grain)#\(number)", replyTo: WorkflowGrain.stepReply)
+                    return nil
+                }))
+    }
 }
 
 extension WorkflowGrain {

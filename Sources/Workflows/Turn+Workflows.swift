@@ -36,6 +36,7 @@ extension Turn {
 
     mutating func startChild(_ workflow: String, _ input: Payload, step: Int) throws {
         let (id, parent) = (WorkflowGrain.child(of: key, step: step), "\(key)/\(step)")
+        try append("\(WorkflowGrain.type)/\(id)", to: WorkflowGrain.children)
         let event = WorkflowStartEvent(
             workflowId: id, workflow: workflow, input: input.text, acceptedAt: now, gateway: "",
             traceParent: traceParent(ofStep: parent), inputIsJSON: input.isJSON, parent: parent,

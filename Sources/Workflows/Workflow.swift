@@ -42,6 +42,11 @@ public protocol Workflow: Codable, Sendable {
     /// Set it to `false` for a workflow that only other workflows may start, such as one that runs after an approval.
     static var isPublic: Bool { get }
 
+    /// The time for which a finished run is kept. The default is `nil`, which selects `silo.workflow.retention`.
+    ///
+    /// A run uses the value that is deployed when it finishes.
+    static var retention: Duration? { get }
+
     /// The priority, fairness key and flow control of this run. The default inherits the first two and has no limits.
     ///
     /// Compute the value only from the workflow's properties. Changing it needs no new ``version``.
@@ -62,8 +67,16 @@ extension Workflow {
     public static var version: Int { 1 }
     /// By default, callers can start a workflow through a gateway.
     public static var isPublic: Bool { true }
+    /// By default, the cluster's configuration determines how long a finished run is kept.
+    public static var retention: Duration? { nil }
     /// By default, a workflow inherits its priority and fairness key, and has no flow control.
     public var scheduling: Scheduling { Scheduling() }
+}
+
+/// A built-in workflow that can delete data. It must then continue when its tenant is over the storage quota.
+package protocol CleanupWorkflow: Workflow {
+    /// Whether this run only deletes data.
+    var freesStorage: Bool { get }
 }
 
 /// A ``Workflow`` with its Swift type erased.
@@ -71,6 +84,9 @@ package struct WorkflowFunction: Sendable {
     package let name: String
     package let version: Int
     package let isPublic: Bool
+    let retention: Duration?
+    /// Whether the type is a ``CleanupWorkflow``.
+    let mayFreeStorage: Bool
     /// The JSON Schema of the input.
     package let schema: JSONValue
     /// The property that receives a plain string input, if there is one.
@@ -87,6 +103,8 @@ package struct WorkflowFunction: Sendable {
 
     package init<W: Workflow>(_: W.Type) {
         (name, version, isPublic) = (W.name, W.version, W.isPublic)
+        retention = W.retention
+        mayFreeStorage = W.self is any CleanupWorkflow.Type
         let internalProperties = (W.self as? any InternalProperties.Type)?.internalProperties ?? []
         hasInternalProperties = !internalProperties.isEmpty
         schema = JSONSchema.schema(of: W.self).removing(internalProperties)

@@ -13,6 +13,8 @@ package final class WorkflowCatalog: Sendable {
     let agents: [String: TaskRoute]
     /// The time for which a finished workflow can still be queried.
     package let retention: Duration
+    /// The time after which a workflow that waits for its next message is removed, by workflow name.
+    let idleRetention: [String: Duration]
     let logger: Logger
     /// Receives the spans of traced workflows, or `nil` if tracing is off.
     let spans: SpanSink?
@@ -21,6 +23,7 @@ package final class WorkflowCatalog: Sendable {
     /// Whether every history event causes a full replay, as if the silo had just started.
     let alwaysReplays: Bool
     package let blobs: SiloBlobs
+    let observer: (any WorkflowObserver)?
 
     /// Creates a catalog.
     ///
@@ -28,21 +31,26 @@ package final class WorkflowCatalog: Sendable {
     ///   - workflows: The workflow types, including all versions that are still in use.
     ///   - agents: The agents and activities, by name. Tasks for other names go to the default pool.
     ///   - retention: The time for which finished workflows are kept.
+    ///   - idleRetention: The time for which idle conversations are kept, by workflow name. By default, they remain.
     ///   - logger: The logger for workflows.
     ///   - spans: Receives the spans of traced workflows.
     ///   - hasThreads: Whether functions run on dedicated threads, so that a blocking function does not delay other
     ///     grains.
     ///   - alwaysReplays: Whether every history event causes a full replay. Tests use this to check determinism.
     ///   - blobs: The silo's access to the blob store.
+    ///   - observer: The connection to user sessions. By default, no built-in notifications are published.
     /// - Throws: ``OrchestraError`` with `badConfiguration` for an empty name, or a duplicate or invalid version.
     package init(
         _ workflows: [any Workflow.Type], agents: [String: TaskRoute] = [:], retention: Duration = .days(7),
+        idleRetention: [String: Duration] = [:],
         logger: Logger = Logger(label: "orchestra.workflows"), spans: SpanSink? = nil, hasThreads: Bool = true,
-        alwaysReplays: Bool = false, blobs: SiloBlobs = SiloBlobs()
+        alwaysReplays: Bool = false, blobs: SiloBlobs = SiloBlobs(), observer: (any WorkflowObserver)? = nil
     ) throws(OrchestraError) {
         self.agents = agents
         self.blobs = blobs
+        self.observer = observer
         self.retention = retention
+        self.idleRetention = idleRetention
         self.logger = logger
         self.spans = spans
         threads = hasThreads ? .shared : nil
@@ -73,7 +81,9 @@ package final class WorkflowCatalog: Sendable {
     package func hosting(_ grains: [any Grain.Type]) -> [HostedGrain] {
         let taskStreams = pools.map { StreamDescription(.agentTasks(for: $0)) }
         var options = GrainOptions()
-        options.essentialCommands = [Cancel.name, SubmitApproval.name, ClaimTask.name, ClearCrashes.name]
+        options.essentialCommands = [
+            Cancel.name, SubmitApproval.name, ClaimTask.name, ClearCrashes.name, DeleteWorkflow.name,
+        ]
         (options.creatingCommands, options.creatingTopic) = ([StartWorkflow.name], Topics.workflowStartEvents)
         (options.boundsItsWork, options.storesIdentity, options.handlesPoisonMessages) = (true, true, true)
         (options.publishesToAllStreams, options.additionalStreams) = (true, taskStreams)

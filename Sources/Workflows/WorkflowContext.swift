@@ -25,6 +25,10 @@ import OrchestraSeededRandom
 /// steps to compensate.
 public struct WorkflowContext: Sendable {
     let run: WorkflowRun
+    /// The state of the workflow that runs this function inline, or `nil` if the function is the workflow's own.
+    package private(set) var host: (any Sendable)?
+
+    init(run: WorkflowRun) { self.run = run }
 
     /// The workflow's id.
     public var id: String { run.environment.id }
@@ -66,6 +70,19 @@ public struct WorkflowContext: Sendable {
         try run.setQueryValue(Payload.json(value).text, for: name)
     }
 
+    /// Sets a value by which lists and batch operations can find this workflow. See ``WorkflowFilter``.
+    ///
+    /// This method is not a step. The value takes effect when the function next waits. After continue-as-new, the
+    /// attributes remain until the new execution sets its first one.
+    ///
+    /// - Parameters:
+    ///   - value: The value, of at most 200 bytes, or `nil` to remove the attribute.
+    ///   - name: The attribute's name, with 1 to 100 of the characters `A-Z a-z 0-9 . _ -`.
+    /// - Throws: `OrchestraError` with `invalidArgument` for an invalid name or value, or for a 21st attribute.
+    public func setSearchAttribute(_ value: String?, for name: String) throws(OrchestraError) {
+        try run.setSearchAttribute(value, for: name)
+    }
+
     /// Appends entries to the grain's `written` list, where other readers see them immediately.
     ///
     /// The list is kept as long as the workflow, including across resets and continue-as-new.
@@ -85,6 +102,13 @@ public struct WorkflowContext: Sendable {
         void: (@Sendable (Range<Int>) -> Entry)? = nil, step: String
     ) async throws -> Int {
         let encoded = try entries.map { entry throws(OrchestraError) in try MessageCoding.encode(entry) }
+        // A turn can write 16 MiB, and earlier steps of the same turn may have used 5 MiB of that.
+        let (size, limit) = (encoded.reduce(0) { $0 + $1.count }, 10 << 20)
+        guard size <= limit else {
+            throw OrchestraError(
+                .tooLarge, "The messages of the step \"\(step)\" have \(size) bytes, and the limit is \(limit).",
+                nextStep: "Send a shorter history, or return less data from tools.")
+        }
         let list = DurableList<JSONDocument>.written
         let command = StepCommand(
             StepRequest(step, .entries, input: StepRequest.digest(of: encoded.joined())), isSame: { _ in true },
@@ -210,6 +234,48 @@ public struct WorkflowContext: Sendable {
             })
     }
 
+    /// Runs a child workflow, and appends an entry with the child's id to the `written` list in the same turn.
+    package func executeChildWorkflow<Child: Workflow, Entry: Codable & Sendable>(
+        _ child: Child, step: String, announcing entry: @escaping @Sendable (_ id: String) -> Entry?
+    ) async throws -> Child.Output {
+        let input = try offload(Payload(child))
+        let request = StepRequest(step, .workflow, Child.name, input: input.text, timeout: .days(365))
+        return try await value(
+            StepCommand(request, sameAs: child) { turn, number in
+                try turn.startChild(Child.name, input, step: number)
+                if let entry = entry(WorkflowGrain.child(of: turn.key, step: number)) {
+                    try turn.append(MessageCoding.encode(entry), toList: DurableList<JSONDocument>.written.name)
+                }
+                return nil
+            })
+    }
+
+    /// Runs the function of another workflow as a part of this one, so that both share a journal and their signals.
+    ///
+    /// If this silo lacks that version of the workflow, this workflow is suspended.
+    ///
+    /// - Parameter host: The value of ``host`` in the other function's context.
+    /// - Throws: The errors of the function's steps. An error of the application's own becomes `workflowFailed`.
+    package func runInline(_ name: String, version: Int, _ input: Payload, host: any Sendable) async throws -> Payload {
+        let workflow: any Workflow
+        do throws(OrchestraError) {
+            workflow = try run.environment.function(name, version).decode(input)
+        } catch {
+            throw run.suspend(for: error)
+        }
+        var context = self
+        context.host = host
+        func output(of workflow: some Workflow) async throws -> Payload { try Payload(await workflow.run(context)) }
+        do {
+            return try await output(of: workflow)
+        } catch let error
+            where
+            !(error is OrchestraError || error is CancellationError || error is RunEvicted || error is StepInterrupted)
+        {
+            throw OrchestraError(.workflowFailed, "\(error)", cause: error)
+        }
+    }
+
     /// Starts another workflow and returns once it exists, without waiting for its output.
     ///
     /// - Parameters:
@@ -262,6 +328,11 @@ public struct WorkflowContext: Sendable {
     ///
     /// - Parameter workflow: The input of the new execution.
     public func continueAsNew(with workflow: some Workflow) async throws -> Never {
+        guard host == nil else {
+            throw OrchestraError(
+                .invalidArgument, "The workflow of an agent cannot continue as new.",
+                nextStep: "Run the long part in a child workflow.")
+        }
         var request = StepRequest("\u{0}continueAsNew", .continueAsNew)
         request.input = try offload(Payload.json(workflow).text)
         _ = try await run.step(StepCommand(request))
@@ -300,6 +371,11 @@ struct WorkflowEnvironment: Sendable {
     var logger: Logger
     var caller = Caller.anonymous
     var blobs = SiloBlobs()
+    /// Returns a version of another workflow of the application.
+    var function: @Sendable (String, Int) throws(OrchestraError) -> WorkflowFunction = {
+        name, _ throws(OrchestraError) in
+        throw OrchestraError(.missingWorkflowVersion, "This application has no workflow named \"\(name)\".")
+    }
 
     static let silence = Logger(label: "replay") { _ in SwiftLogNoOpLogHandler() }
 }

@@ -124,6 +124,9 @@ extension WorkflowSnapshot {
                 ])
             ),
         ]
+        if let searchAttributes {
+            members.append(("searchAttributes", .object(searchAttributes.mapValues(JSONValue.string))))
+        }
         if let owner { members.append(("owner", .string(owner))) }
         if let trace { members.append(("trace", .string(trace))) }
         return .object(members)

@@ -12,7 +12,7 @@ extension WorkflowGrain {
         case read
         /// Signal, resume or cancel the workflow, or repeat its start.
         case change
-        /// Reset the workflow.
+        /// Reset or delete the workflow.
         case manage
     }
 
@@ -24,6 +24,7 @@ extension WorkflowGrain {
     ///   `forbidden`.
     func authorize(_ caller: Caller, to access: Access, _ key: String) throws(OrchestraError) {
         try checkExists(key)
+        if caller.isDirect, isInternal { throw WorkflowGrain.notFound(key) }
         guard caller.isDirect, !caller.has(.manage) else { return }
         let isOwner = caller.ownerID == state.ownerId
         guard isOwner || caller.has(.read) else { throw WorkflowGrain.notFound(key) }
@@ -31,7 +32,7 @@ extension WorkflowGrain {
             throw OrchestraError(
                 .forbidden,
                 access == .manage
-                    ? "Resetting a workflow needs the scope workflows:manage."
+                    ? "Resetting or deleting a workflow needs the scope workflows:manage."
                     : "The workflow \"\(key)\" belongs to another user.",
                 nextStep: "Use a key or token with the scope workflows:manage.")
         }
@@ -63,6 +64,16 @@ extension WorkflowGrain {
         state.caller = encoded == state.owner ?? "{}" ? nil : encoded
         try addRequester(Caller(encoded: encoded))
         turn.identity = try identity()
+    }
+
+    /// Marks the identity of all later steps if another user's text is about to reach the function.
+    ///
+    /// A model may follow that text, so it must no longer see what is private to the workflow's own user. The mark ends
+    /// when the workflow adopts a caller, as a conversation does for each message.
+    mutating func recordInput(from sender: Caller) throws(OrchestraError) {
+        let current = try Caller(encoded: state.caller ?? state.owner)
+        guard sender.isRestricted, sender.ownerID != current.ownerID else { return }
+        state.caller = current.changing { $0.hasForeignInput = true }.encoded
     }
 
     /// Logs a decision, reset or fork. A turn that is retried logs it again.

@@ -22,6 +22,8 @@ public struct WorkflowGrain: Grain {
     var live: CachedRun?
     /// The journal entries that have been read for a replay. Reading a long journal takes several turns.
     var history: [JournalEntry] = []
+    /// Whether the function is being retried after a suspension and has not become idle since.
+    var isRetryingSuspension = false
 
     /// Creates the state of a workflow that has not been started.
     public init() {
@@ -54,12 +56,27 @@ public struct WorkflowGrain: Grain {
         Publishes(.agentTasks)
         DurableList.journal
         BlobHolds.list
+        children
+        dependents
         DurableList<JSONDocument>.written
         HandlerEntry.answers(stepReply) { grain, answer, turn in try await grain.grainDidReply(answer, &turn) }
         Reminder(stepReminder) { grain, turn in try await grain.checkSteps(&turn) }
-        Reminder(retentionReminder) { _, turn in
-            try turn.releaseBlobs()
-            turn.deleteState()
+        Reminder(retentionReminder) { grain, turn in try grain.expire(&turn) }
+        Reminder(erasureReminder) { grain, turn in try grain.continueErasure(&turn) }
+        Reminder(idleReminder) { grain, turn in try grain.expireIfIdle(&turn) }
+        Command(DeleteWorkflow.self) { grain, _, turn in
+            try grain.authorize(turn.identity, to: .manage, turn.key)
+            grain.audit("delete", by: turn.identity, [:], turn)
+            try grain.delete(&turn)
+            return NoReply()
+        }
+        Command(EraseData.self) { grain, erasure, turn in
+            try grain.erase(erasure, &turn)
+            return NoReply()
+        }
+        Command(AddDependents.self) { grain, command, turn in
+            try grain.add(command, &turn)
+            return NoReply()
         }
         Command(StartWorkflow.self) { grain, start, turn in try await grain.handleStart(start, &turn) }
         Command(StepEnded.self) { grain, end, turn in
@@ -89,6 +106,10 @@ public struct WorkflowGrain: Grain {
         Query(GetReplayOrigin.self) { grain, _, context in
             try grain.authorize(context.caller, to: .read, context.grain.key)
             return GetReplayOrigin.Reply(grain.state)
+        }
+        Query(GetRunID.self) { grain, _, context in
+            try grain.authorize(context.caller, to: .read, context.grain.key)
+            return grain.state.runId
         }
         Query(GetQueryValue.self) { grain, query, context in
             try grain.authorize(context.caller, to: .read, context.grain.key)
@@ -183,7 +204,8 @@ public struct WorkflowGrain: Grain {
         var event = event
         // Other workflows and other Kafka producers send no digest.
         if event.inputDigest.isEmpty { event.inputDigest = input.digest(of: event.workflow, at: event.startAt) }
-        guard turn.isNew else {
+        if repeatsDeletedStart(event) { return }
+        guard isVacant else {
             guard let parent = event.parent else {
                 // A different start under a used id becomes a dead letter, so that it is not lost without a trace.
                 if WorkflowSnapshot(workflowID: turn.key, state: state).isRepeated(by: event) { return }
@@ -210,6 +232,7 @@ public struct WorkflowGrain: Grain {
                     + "key \"\(turn.key)\".",
                 nextStep: "Use the workflowId as the record's key, and set the workflow's name.")
         }
+        try removeTombstone(&turn)
         state.workflow = event.workflow
         state.acceptedAt = event.acceptedAt
         state.startedAt = max(event.startAt ?? turn.now, turn.now)
@@ -224,6 +247,9 @@ public struct WorkflowGrain: Grain {
         (state.priority, state.fairnessKey) = (event.priority, event.fairnessKey.truncated(toBytes: 200))
         let input = Payload(text: event.input, isJSON: event.inputIsJSON)
         try turn.record(.started(input: input))
+        if event.parent == nil {
+            try turn.workflows.observer?.didStart(event.workflow, input: input, owner: owner, &turn)
+        }
         // Cache the entry, so that the first run need not read it from the journal.
         if state.startedAt <= turn.now { history = [.started(input: input)] }
         try inherit(command?.decisions ?? [], &turn)
@@ -243,7 +269,7 @@ public struct WorkflowGrain: Grain {
         }
         try authorize(turn.identity, to: .change, turn.key)
         let mayCancel = cancel.parent == nil || cancel.parent == state.execution.parent
-        if state.status == .running, mayCancel {
+        if state.status == .running, mayCancel, cancel.onlyPreventsStart != true {
             let reason = cancel.reason ?? "cancelled"
             guard reason.utf8.count <= 4_096 else {
                 throw OrchestraError(
@@ -289,9 +315,11 @@ public struct WorkflowGrain: Grain {
         try abandonSteps("The parent workflow has ended.", &turn)
         state.execution.suspension = nil
         turn.cancelReminder(WorkflowGrain.stepReminder)
-        try turn.schedule(WorkflowGrain.retentionReminder, at: turn.now.advanced(by: turn.workflows.retention))
+        let retention = turn.workflows.latest(state.workflow)?.retention ?? turn.workflows.retention
+        try turn.schedule(WorkflowGrain.retentionReminder, at: turn.now.advanced(by: retention))
         try releaseScheduleQuota(&turn)
         try releasePermit(&turn)
+        if state.deletedAt == nil { try notifyOfEnd(&turn) }
         if let parent = state.execution.parent { try report(outcome, to: parent, &turn) }
     }
 
@@ -299,12 +327,18 @@ public struct WorkflowGrain: Grain {
     ///
     /// - Parameter parent: The parent's step, as `id/number`.
     private func report(_ outcome: StepCompletion.Outcome, to parent: String, _ turn: inout Turn) throws {
-        guard let slash = parent.lastIndex(of: "/"), let step = Int(parent[parent.index(after: slash)...]) else {
-            return
-        }
+        guard let (id, step) = WorkflowGrain.split(parent: parent) else { return }
         var end = StepEnded(step: step, outcome: outcome)
         if case .success = outcome, state.carriesApproval { end.carriesApproval = true }
-        try turn.tell(end, to: WorkflowGrain.type, key: String(parent[..<slash]))
+        try turn.tell(end, to: WorkflowGrain.type, key: id)
+    }
+
+    /// Splits a parent's step, which has the form `id/number`.
+    static func split(parent: String) -> (id: String, step: Int)? {
+        guard let slash = parent.lastIndex(of: "/"), let step = Int(parent[parent.index(after: slash)...]) else {
+            return nil
+        }
+        return (String(parent[..<slash]), step)
     }
 
     static func shortened(_ error: String) -> String {
@@ -314,7 +348,7 @@ public struct WorkflowGrain: Grain {
     /// Returns the maximum size of an output that fits into the state, in bytes.
     func outputLimit(_ turn: Turn) -> Int {
         let identities = (state.owner?.utf8.count ?? 0) + (state.caller?.utf8.count ?? 0)
-        let values = QueryValues.size(of: state.queryValues)
+        let values = QueryValues.size(of: state.queryValues) + QueryValues.size(of: state.searchAttributes)
         return turn.environment.limits.maximumStateSize - WorkflowGrain.reservedSize - identities - values
     }
 
@@ -329,7 +363,7 @@ public struct WorkflowGrain: Grain {
             workflowId: turn.key, workflow: start.workflow, input: start.input.text, inputDigest: start.digest,
             acceptedAt: turn.now, gateway: "", traceParent: turn.traceParent, inputIsJSON: start.input.isJSON,
             startAt: start.startAt, priority: start.priority ?? 0, fairnessKey: start.fairnessKey ?? "")
-        if !turn.isNew, let signal = start.signal {
+        if !isVacant, let signal = start.signal {
             try authorize(caller, to: .change, turn.key)
             let existing = WorkflowSnapshot(workflowID: turn.key, state: state)
             guard state.workflow == start.workflow, existing.acceptsRepeatedStart(from: caller) else {
@@ -345,7 +379,7 @@ public struct WorkflowGrain: Grain {
                 return turn.key
             }
             try discardFinishedRun(&turn)
-        } else if !turn.isNew {
+        } else if !isVacant {
             let known = WorkflowSnapshot(workflowID: turn.key, state: state)
             guard known.isRepeated(by: event), known.acceptsRepeatedStart(from: caller) else {
                 throw WorkflowGrain.idInUse(turn.key)
@@ -388,12 +422,12 @@ public struct WorkflowGrain: Grain {
     }
 
     private var listing: GrainListing? {
-        guard !state.workflow.isEmpty else { return nil }
+        guard !state.workflow.isEmpty, !isInternal else { return nil }
         return GrainListing(
             name: state.workflow, status: WorkflowSnapshot.Status(state).rawValue,
             at: state.acceptedAt,
             awaitsApproval: pendingSteps.contains { $0.kind == .approval },
-            owner: state.ownerId)
+            owner: state.ownerId, attributes: state.searchAttributes)
     }
 
     private mutating func grainDidReply(_ answer: CommandReply, _ turn: inout Turn) async throws {

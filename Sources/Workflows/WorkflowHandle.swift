@@ -196,6 +196,13 @@ public struct WorkflowHandle<W: Workflow>: Sendable {
         _ = try await grain.send(Cancel(reason: reason))
     }
 
+    /// Deletes the workflow with its children, the memories that came from it, and the arguments and results of its
+    /// effects. A running workflow ends at once, without compensation steps.
+    ///
+    /// - Throws: `OrchestraError` with `notFound` if the workflow does not exist or was already deleted, or with
+    ///   `forbidden` for a user without `workflows:manage`.
+    public func delete() async throws(OrchestraError) { _ = try await grain.send(DeleteWorkflow()) }
+
     /// Retries a suspended workflow immediately. A workflow that is not suspended is left unchanged.
     public func resume() async throws(OrchestraError) { _ = try await grain.send(Resume()) }
 

@@ -111,9 +111,29 @@ extension OrchestraClient {
         named name: String? = nil, _ statuses: Set<WorkflowSnapshot.Status> = [], since: Timestamp? = nil,
         limit: Int = 50, after: String? = nil, timeout: Duration = .seconds(10)
     ) async throws(OrchestraError) -> WorkflowList {
-        var wanted = GrainSearch(WorkflowGrain.type, query: GetSummary.name, limit: limit)
-        (wanted.name, wanted.statuses, wanted.since) = (name, statuses.map(\.rawValue).sorted(), since)
-        wanted.owner = listedOwner
+        let filter = WorkflowFilter(name: name, statuses: statuses, since: since)
+        return try await workflows(matching: filter, limit: limit, after: after, timeout: timeout)
+    }
+
+    /// Lists the workflows that match a filter, without their outputs, newest first.
+    ///
+    /// - Parameters:
+    ///   - filter: The conditions.
+    ///   - limit: The maximum number of workflows, 1 to 1,000. The default is 50.
+    ///   - after: The ``WorkflowList/next`` cursor of the previous page. The default returns the first page.
+    ///   - timeout: The timeout. The default is 10 seconds.
+    /// - Returns: One page of workflows.
+    /// - Throws: `OrchestraError` with `invalidArgument` for an invalid limit, cursor or search attribute.
+    public func workflows(
+        matching filter: WorkflowFilter, limit: Int = 50, after: String? = nil, timeout: Duration = .seconds(10)
+    ) async throws(OrchestraError) -> WorkflowList {
+        var wanted = try filter.search(in: tenant ?? .none, query: GetSummary.name, limit: limit)
+        if let listedOwner {
+            guard wanted.owners.isEmpty || wanted.owners.contains(listedOwner) else {
+                return WorkflowList(workflows: [], next: nil, isIncomplete: false)
+            }
+            wanted.owners = [listedOwner]
+        }
         let (workflows, next, isIncomplete) = try await search(wanted, WorkflowSnapshot.self, after, timeout)
         return WorkflowList(workflows: workflows, next: next, isIncomplete: isIncomplete)
     }
@@ -176,6 +196,12 @@ extension OrchestraClient {
         return found
     }
 
+    /// Runs a search on all silos.
+    package func find(_ wanted: GrainSearch, timeout: Duration) async throws(OrchestraError) -> FoundGrains {
+        let reply = try await handler.handle(SiloMessage.search(wanted).request(timeLeft: timeout))
+        return try MessageCoding.decodeReply(FoundGrains.self, to: "a list", from: reply.payload)
+    }
+
     func search<Element: Decodable>(
         _ wanted: GrainSearch, _: Element.Type, _ after: String?, _ timeout: Duration
     ) async throws(OrchestraError) -> (elements: [Element], next: String?, isIncomplete: Bool) {
@@ -189,11 +215,10 @@ extension OrchestraClient {
             }
             wanted.after = place
         }
-        let reply = try await handler.handle(SiloMessage.search(wanted).request(timeLeft: timeout))
-        let found = try MessageCoding.decodeReply(FoundGrains.self, to: "a list", from: reply.payload)
+        let found = try await find(wanted, timeout: timeout)
         var elements: [Element] = []
         for case let reply? in found.grains.map(\.reply) {
-            elements.append(try MessageCoding.decodeReply(Element.self, to: wanted.query, from: Bytes(reply.utf8)))
+            elements.append(try MessageCoding.decodeReply(Element.self, to: "a list", from: Bytes(reply.utf8)))
         }
         let isFull = found.grains.count == wanted.limit || found.cutAfter != nil
         return (elements, isFull ? found.grains.last?.place.cursor : nil, !found.isComplete)

@@ -59,6 +59,9 @@ public struct SubmitApproval: GrainCommand {
     public var step: Int
     /// The approver's decision.
     public var decision: Approval
+    /// Whether a requester is refused even if the request's rule would let them decide. It does not affect
+    /// confirmations.
+    package var excludesRequester: Bool?
 
     /// Creates the command.
     ///

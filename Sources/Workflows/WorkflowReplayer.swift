@@ -159,7 +159,8 @@ struct WorkflowJournal {
         let caller = try Caller(encoded: origin.owner).changing { $0.otherRequesters = [] }.visiting(id)
         let run = WorkflowRun(
             body,
-            environment: WorkflowEnvironment(id: id, logger: catalog.logger, caller: caller, blobs: catalog.blobs),
+            environment: WorkflowEnvironment(
+                id: id, logger: catalog.logger, caller: caller, blobs: catalog.blobs, function: catalog.function),
             startedAt: origin.startedAt,
             validator: ReplayValidator(recorded: steps, settledEvents: origin.settledEvents),
             seed: origin.continuations ^ seed << 32, threads: catalog.threads)

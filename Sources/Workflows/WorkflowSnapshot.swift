@@ -56,6 +56,8 @@ public struct WorkflowSnapshot: Codable, Sendable, Hashable {
     /// The name of the user who started the workflow, or `nil` if an anonymous caller did.
     public var owner: String?
     package var ownerID: String?
+    /// The values by which lists find the workflow, or `nil` if it has set none.
+    public var searchAttributes: [String: String]?
 
     /// The id of the workflow's trace, if it is sampled.
     package var trace: String?
@@ -71,6 +73,7 @@ public struct WorkflowSnapshot: Codable, Sendable, Hashable {
         outputIsJSON = state.execution.outputIsJSON
         owner = (try? Caller(encoded: state.owner))?.user
         ownerID = state.ownerId
+        searchAttributes = state.searchAttributes.isEmpty ? nil : state.searchAttributes
         error =
             state.status == .running
             ? state.execution.suspension?.message ?? state.execution.pause.flatMap { _ in state.execution.pauseReason }
@@ -188,6 +191,8 @@ public struct Cancel: GrainCommand {
     public var reason: String?
     /// The parent workflow's step as `id/number`, if the parent sends the cancellation.
     var parent: String?
+    /// Whether a workflow that has already started is left unchanged.
+    var onlyPreventsStart: Bool?
 
     /// Creates the command.
     ///

@@ -7,7 +7,9 @@
 import collections
 import dataclasses
 import json
+import os
 import random
+import shutil
 import threading
 import time
 
@@ -166,7 +168,29 @@ class Adversary:
         name = action.targets[0]
         return (lambda: self.cluster.restart(name)) if self.cluster.kill(name) else None
 
-    _kill_silo = _kill_agent = _kill_gateway = _restart_broker = _kill
+    def _kill_silo(self, action):
+        undo = self._kill(action)
+        if undo is not None:
+            self._damage_stores(action.targets[0], random.Random(action.at))
+        return undo
+
+    def _damage_stores(self, name, generator):
+        """Deletes, truncates or keeps each local store of a killed silo, or replaces it with an earlier copy."""
+        for store in sorted((self.cluster.folder / name / "state" / name).glob("[0-9]*")):
+            earlier = self.cluster.folder / "earlier-stores" / name / store.name
+            if not earlier.exists():
+                shutil.copytree(store, earlier)
+            damage = generator.choice(["keep", "delete", "truncate", "truncate log", "make stale"])
+            file = store / ("state.sqlite-wal" if damage == "truncate log" else "state.sqlite")
+            if damage in ("delete", "make stale"):
+                shutil.rmtree(store)
+            if damage == "make stale":
+                shutil.copytree(earlier, store)
+            elif damage.startswith("truncate") and file.exists():
+                os.truncate(file, int(file.stat().st_size * generator.random()))
+            self.note(f"{damage}: store {store.name} of {name}")
+
+    _kill_agent = _kill_gateway = _restart_broker = _kill
 
     def _pause_silo(self, action):
         name = action.targets[0]

@@ -150,6 +150,8 @@ class Cluster:
             common += ["--seed", seed]
         if node.role == "silo":
             listen = ["--listen", node.at("node"), "--admin-listen", node.at("admin")]
+            # The smallest cache makes silos evict grains and load them from their local stores.
+            common += ["--set", "silo.state.limit.bytes=1048576"]
             return ["silo", *listen, "--set", f"silo.partitions={self.partitions}", *common]
         if node.role == "agent":
             return ["agent", "--listen-node", node.at("node"), "--admin-listen", node.at("admin"), *common]

@@ -81,7 +81,8 @@ import Testing
             let connection = try await RawConnection(port: port)
             defer { connection.close() }
             let cancelled = try await connection.exchange(
-                "DELETE /v1/workflows/w HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer \(runnersText)\r\n\r\n")
+                "POST /v1/workflows/w/cancel HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer \(runnersText)\r\n\r\n"
+            )
             #expect(cancelled.status == 200 && cancelled.member("status") == "completed")
             #expect(!cancelled.text.contains("a secret"))
         }

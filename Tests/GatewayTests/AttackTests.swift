@@ -174,7 +174,8 @@ import Testing
         Attack(
             "starting with a read-only key", "POST", "/v1/workflows", bearer(reader.text) + json, body: start,
             status: 403),
-        Attack("cancelling with a read-only key", "DELETE", "/v1/workflows/x", bearer(reader.text), status: 403),
+        Attack("cancelling with a read-only key", "POST", "/v1/workflows/x/cancel", bearer(reader.text), status: 403),
+        Attack("deleting with a read-only key", "DELETE", "/v1/workflows/x", bearer(reader.text), status: 403),
         Attack(
             "deciding with a read-only key", "POST", "/v1/approvals/x%2F1", bearer(reader.text) + json,
             body: #"{"decision":"approve"}"#, status: 403),

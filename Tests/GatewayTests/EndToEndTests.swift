@@ -49,7 +49,7 @@ import Testing
             let unknown = try await get(cluster.port, "/v1/workflows/none")
             #expect(unknown.status == 404, "\(unknown.text)")
             for _ in 0..<2 {
-                let cancelled = try await get(cluster.port, "/v1/workflows/\(id)", method: "DELETE")
+                let cancelled = try await get(cluster.port, "/v1/workflows/\(id)/cancel", method: "POST")
                 #expect(cancelled.status == 200 && cancelled.member("status") == "cancelled", "\(cancelled.text)")
             }
             let ready = try await get(cluster.port, "/health/ready")

@@ -83,16 +83,15 @@ import Testing
     @Test func cancellationIsIdempotent() async throws {
         try await withGateway { cluster, port in
             let id = try await started(port)
-            for method in ["DELETE /v1/workflows/\(id)", "POST /v1/workflows/\(id)/cancel"] {
-                let parts = method.split(separator: " ").map(String.init)
-                let answer = try await get(port, parts[1], method: parts[0])
+            for _ in 0..<2 {
+                let answer = try await get(port, "/v1/workflows/\(id)/cancel", method: "POST")
                 #expect(answer.status == 200 && answer.member("status") == "cancelled")
             }
-            let unknown = try await get(port, "/v1/workflows/none", method: "DELETE")
+            let unknown = try await get(port, "/v1/workflows/none/cancel", method: "POST")
             #expect(unknown.status == 404)
             let finished = try await started(port)
             cluster.finish(finished, output: "x")
-            let answer = try await get(port, "/v1/workflows/\(finished)", method: "DELETE")
+            let answer = try await get(port, "/v1/workflows/\(finished)/cancel", method: "POST")
             #expect(answer.member("status") == "completed", "A finished workflow must not change.")
         }
     }

@@ -33,7 +33,6 @@ import Testing
     @Test func routesAreFound() throws {
         #expect(try Route(method: .post, path: "/v1/workflows") == .trigger)
         #expect(try Route(method: .head, path: "/v1/workflows/a%2Fb") == .status(workflowID: "a/b"))
-        #expect(try Route(method: .delete, path: "/v1/workflows/x") == .cancel(workflowID: "x"))
         #expect(try Route(method: .post, path: "/v1/workflows/x/cancel") == .cancel(workflowID: "x"))
         #expect(try Route(method: .get, path: "/health/ready") == .ready)
     }

@@ -50,7 +50,11 @@ import Testing
     @Test func plansWorkersForEveryPool() throws {
         let painter = Agent("painter", description: "Paints.", pool: "gpu") { _ in "" }
         let application = Orchestra(agents: [painter])
-        #expect(application.agents.routes.mapValues(\.pool) == ["summarizer": .default, "painter": "gpu"])
+        #expect(
+            application.agents.routes.mapValues(\.pool) == [
+                "summarizer": .default, "orchestra.webhook": .default, "painter": "gpu",
+                "orchestra.batch": .default, "orchestra.knowledge": .default, "orchestra.knowledge-search": .default,
+            ])
         let configuration = try ResolvedConfiguration(layers: [], filePath: nil)
         let plan = try ClusterPlan(
             ClusterPlan.Request(

@@ -61,7 +61,7 @@ import Testing
     /// One Compose file and one set of Kubernetes manifests must work for any application.
     @Test func runtimeStageMatchesDeployDockerfile() throws {
         let ours = try String(contentsOf: Self.root.appending(path: "deploy/Dockerfile"), encoding: .utf8)
-        let runtime = try #require(ours.firstRange(of: "FROM debian:"))
+        let runtime = try #require(ours.firstRange(of: "# Use the librdkafka"))
         let image = try file("Dockerfile", .clone("/orchestra"))
         #expect(image.hasSuffix("\n" + ours[runtime.lowerBound...]))
         #expect(image.contains("install -s .build/release/Shop /usr/local/bin/orchestra\n"))

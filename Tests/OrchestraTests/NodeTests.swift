@@ -28,7 +28,7 @@ import Testing
     @Test(.timeLimit(.minutes(2))) func runsCompleteClusterInOneProcess() async throws {
         let directory = try TemporaryDirectory()
         let application = Orchestra()
-        let broker = try Node.broker(context("broker", directory))
+        let broker = try Node.broker(of: Orchestra(), context("broker", directory))
         try await whileRunning([broker]) {
             let logs = try await broker.ready()
             var settings = [

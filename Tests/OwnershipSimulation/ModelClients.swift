@@ -235,8 +235,8 @@ final class ModelLog: SiloLog, @unchecked Sendable {
     /// Does nothing, because only external tools read the group's offsets.
     func commitOffsets(_ offsets: [TopicPartition: Int64]) async throws(EventLogError) {}
 
-    func openChangelog(of partition: Int32) async throws(EventLogError) -> any RecordSource {
-        try open([TopicPartition(topic: Topics.state, partition: partition): 0])
+    func openChangelog(of partition: Int32, at offset: Int64) async throws(EventLogError) -> any RecordSource {
+        try open([TopicPartition(topic: Topics.state, partition: partition): offset])
     }
 
     func openInputs(at offsets: [TopicPartition: Int64]) async throws(EventLogError) -> any RecordSource {

@@ -43,12 +43,15 @@ package final class OwnershipRun {
     /// Every process that has been started, including those that have exited.
     private(set) var processes: [SiloProcess] = []
     var faults: [String: Int] = [:]
+    /// The local stores. Runs with even seeds have none.
+    private let disks: SimulatedDisks?
     private var isHealing = false
     private var lastGeneration: Int64 = 1_000
 
     init(seed: UInt64, trace: ((String) -> Void)? = nil) throws {
         world = VirtualWorld(seed: seed)
         world.trace = trace
+        disks = seed % 2 == 0 ? nil : SimulatedDisks(seed: seed)
         var settings = OwnershipSettings()
         settings.siloCount = 3 + world.random.below(world.random.below(4) == 0 ? 5 : 2)
         settings.partitionCount = Int32(world.random.below(4) == 0 ? 4 + world.random.below(13) : 4)
@@ -74,6 +77,7 @@ package final class OwnershipRun {
     ) throws -> Report {
         let run = try OwnershipRun(seed: seed, trace: trace)
         run.kafka.producersReviveExpiredIDs = revivesExpiredIDs
+        defer { run.disks?.delete() }
         try run.begin()
         run.injectFaults()
         let healing = run.heal()
@@ -84,7 +88,8 @@ package final class OwnershipRun {
             traceHash: run.world.traceHash, violations: history.violations, healing: healing,
             jobs: run.world.jobCount, operations: history.operations, commits: run.checker.commits,
             changesOfOwner: run.checker.changesOfOwner, initializations: run.kafka.initializations,
-            boardAnswers: run.workload.boards.answers, boardChanges: run.workload.boards.changes, faults: run.faults)
+            boardAnswers: run.workload.boards.answers, boardChanges: run.workload.boards.changes,
+            faults: run.faults.merging(run.disks?.faults ?? [:], uniquingKeysWith: +))
     }
 
     /// Runs a range of seeds on `parallel` dedicated threads.
@@ -119,7 +124,8 @@ package final class OwnershipRun {
             let process = try? SiloProcess(
                 name, generation: lastGeneration, endedGeneration: ended, on: host, kafka: kafka,
                 network: network.link(from: host),
-                settings: settings, leaving: { _ in if let process = holder.process { holder.gossip.leaving(process) } }
+                settings: settings, stores: disks?.stores(for: name),
+                leaving: { _ in if let process = holder.process { holder.gossip.leaving(process) } }
             )
         else { return nil }
         holder.process = process

@@ -31,7 +31,7 @@ final class SiloProcess: @unchecked Sendable {
     init(
         _ name: String, generation: Int64, endedGeneration: Int64?, on host: VirtualHost, kafka: ModelKafka,
         network: any SiloNetwork,
-        settings: OwnershipSettings, leaving: @escaping @Sendable (Bool) async -> Void
+        settings: OwnershipSettings, stores: LocalStores?, leaving: @escaping @Sendable (Bool) async -> Void
     ) throws {
         (self.name, self.generation, self.host) = (name, generation, host)
         var configuration = SiloConfiguration(
@@ -40,6 +40,9 @@ final class SiloProcess: @unchecked Sendable {
         configuration.partitionCount = settings.partitionCount
         configuration.standbys = settings.standbys
         configuration.limits.idleTime = settings.idleTime
+        configuration.stores = stores
+        // Every grain is evicted as soon as possible.
+        (configuration.limits.cacheBytes, configuration.limits.flushInterval) = (0, .milliseconds(300))
         configuration.groupID = SiloProcess.group
         configuration.clocks = host.clocks
         configuration.tick = .milliseconds(100)

@@ -33,8 +33,8 @@ import Testing
         }
         func openHeartbeats() async throws(EventLogError) -> any RecordSource { try await log.openHeartbeats() }
         func commitOffsets(_ offsets: [TopicPartition: Int64]) async throws(EventLogError) {}
-        func openChangelog(of partition: Int32) async throws(EventLogError) -> any RecordSource {
-            try await log.openChangelog(of: partition)
+        func openChangelog(of partition: Int32, at offset: Int64) async throws(EventLogError) -> any RecordSource {
+            try await log.openChangelog(of: partition, at: offset)
         }
         func openInputs(at offsets: [TopicPartition: Int64]) async throws(EventLogError) -> any RecordSource {
             try await log.openInputs(at: offsets)

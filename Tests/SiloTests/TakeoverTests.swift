@@ -221,7 +221,9 @@ import Testing
             mayContinue.use { $0 = true }
             try await bench.idle()
             let own = claimKeys(log).filter { $0.silo == "silo-1" }
-            #expect(own.map(\.isDeleted) == [false, false], "the partition is claimed again before it is served")
+            // The second claim follows the revocation of the competitor, and the third belongs to the new epoch.
+            #expect(
+                own.map(\.isDeleted) == [false, false, false], "the partition is claimed again before it is served")
         }
     }
 

@@ -10,6 +10,8 @@ import tempfile
 import time
 import urllib.request
 
+import shared_kafka
+
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 BINARY = os.path.abspath(os.environ.get("BINARY_UNDER_TEST", ROOT / ".build/release/chaos-orchestra"))
 ONE_OF_EACH = ("--silos", "1", "--agents", "1", "--gateways", "1")
@@ -33,7 +35,13 @@ def options(settings):
 def run(*arguments, cwd=None):
     """Runs one of the application's commands, and returns its exit status and everything that it printed."""
     done = subprocess.run(
-        [BINARY, *arguments], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=60, cwd=cwd
+        [BINARY, *arguments],
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        timeout=60,
+        cwd=cwd,
+        env=shared_kafka.environment(arguments),
     )
     return done.returncode, done.stdout
 
@@ -41,18 +49,26 @@ def run(*arguments, cwd=None):
 class Cluster:
     """A cluster that `up` runs on free ports until `stop` is called. `places` holds the addresses that `up` prints."""
 
-    def __init__(self, *arguments, cwd=None):
-        self.folder = pathlib.Path(tempfile.mkdtemp(prefix="orchestra-system-"))
+    def __init__(self, *arguments, cwd=None, binary=None, folder=None):
+        self.binary = binary or BINARY
+        self.folder = folder or pathlib.Path(tempfile.mkdtemp(prefix="orchestra-system-"))
+        self.prefix = shared_kafka.prefix(self.folder)
         self.arguments = arguments
         self.cwd = cwd
         self._start()
 
+    @property
+    def environment(self):
+        """The environment for a process that joins or calls this cluster."""
+        return shared_kafka.environment(["--data-dir", self.folder])
+
     def _start(self):
         self.process = subprocess.Popen(
-            [BINARY, "up", "--ports", "auto", "--json", "--data-dir", str(self.folder), *self.arguments],
+            [self.binary, "up", "--ports", "auto", "--json", "--data-dir", str(self.folder), *self.arguments],
             stdout=subprocess.PIPE,
             text=True,
             cwd=self.cwd,
+            env=self.environment,
         )
         line = self.process.stdout.readline()
         if not line:
@@ -65,13 +81,15 @@ class Cluster:
         self.process.wait(60)
         self.process.stdout.close()
 
-    def restart(self):
-        """Stops all processes and restarts them with the same data on new ports."""
+    def restart(self, meanwhile=lambda: None):
+        """Stops all processes, calls `meanwhile`, and restarts them with the same data on new ports."""
         self._end()
+        meanwhile()
         self._start()
 
     def stop(self):
         self._end()
+        shared_kafka.delete_topics(self.folder)
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def pids(self):
@@ -80,7 +98,7 @@ class Cluster:
     def command(self, *arguments):
         """Runs one of the application's commands and returns its standard output."""
         return subprocess.run(
-            [BINARY, *arguments], check=True, capture_output=True, text=True, timeout=60
+            [self.binary, *arguments], check=True, capture_output=True, text=True, timeout=60, env=self.environment
         ).stdout.strip()
 
     def get(self, path):

@@ -24,6 +24,7 @@ import confluent_kafka
 import scripted_model
 from running import BINARY, ONE_OF_EACH, Cluster, eventually, options, run
 from s3_server import S3Server
+from shared_kafka import client_settings
 
 MEGABYTE = 1_000_000
 store = None
@@ -169,10 +170,10 @@ class BlobTests(ClusterTestCase):
             os.kill(pids[name], signal.SIGKILL)
 
     def assert_records_are_small(self):
-        """Reads all records in all topics, including those of aborted transactions."""
+        """Reads all records in the cluster's topics, including those of aborted transactions."""
         consumer = confluent_kafka.Consumer(
             {
-                "bootstrap.servers": self.cluster.places["kafka"],
+                **client_settings(self.cluster.places["kafka"]),
                 "group.id": "sizes",
                 "enable.auto.commit": False,
                 "enable.partition.eof": True,
@@ -180,7 +181,8 @@ class BlobTests(ClusterTestCase):
             }
         )
         self.addCleanup(consumer.close)
-        topics = consumer.list_topics(timeout=30).topics
+        listed = consumer.list_topics(timeout=30).topics
+        topics = {name: topic for name, topic in listed.items() if name.startswith(self.cluster.prefix)}
         unread = {(name, partition) for name, topic in topics.items() for partition in topic.partitions}
         consumer.assign([confluent_kafka.TopicPartition(*place, confluent_kafka.OFFSET_BEGINNING) for place in unread])
         sizes = []
@@ -301,6 +303,7 @@ class MaintenanceTests(ClusterTestCase):
             [BINARY, "gateway", "--node-id", "stray", "--data-dir", str(self.cluster.folder), *arguments],
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
+            env=self.cluster.environment,
         )
         self.addCleanup(node.wait)
         self.addCleanup(node.kill)

@@ -25,6 +25,7 @@ from confluent_kafka.admin import (
     OffsetSpec,
 )
 from running import BINARY
+from shared_kafka import needs_local_broker
 
 PARTITIONS = 2
 STARTS, CHANGELOG = "workflow-start-events", "orchestra.state"
@@ -54,6 +55,7 @@ def results(futures):
     return {key: future.result(30) for key, future in futures.items()}
 
 
+@needs_local_broker("controls the broker's process and damages its data")
 class KafkaAccidentTests(unittest.TestCase):
     """Each test has its own broker, silo and gateway. Workflows are scheduled for later, so they need no worker."""
 

@@ -14,6 +14,7 @@ from axe_playwright_python.sync_playwright import Axe
 from confluent_kafka import Producer
 from playwright.sync_api import expect, sync_playwright
 from running import Cluster
+from shared_kafka import client_settings
 
 CHROMIUM = "/usr/bin/chromium-headless-shell"
 VIEWS = ["", "workflows", "agents", "inbox", "dead-letters"]
@@ -86,7 +87,9 @@ class PageTests(unittest.TestCase):
         expect(page.get_by_label("Result")).to_contain_text("facts(", timeout=10_000)
         page.get_by_role("button", name="draft").click()
         page.get_by_role("button", name="Fork from this step").click()
-        expect(page.get_by_text("Publish?")).to_be_visible(timeout=10_000)
+        # The earlier decision repeats the title, so only an exact match finds the new request.
+        expect(page.get_by_text("Publish?", exact=True)).to_be_visible(timeout=10_000)
+        expect(page.get_by_role("list", name="Earlier decisions")).to_have_count(1)
         page.get_by_role("button", name="draft").click()
         with page.expect_response("**/reset") as reset:
             page.get_by_role("button", name="Reset to this step").click()
@@ -95,8 +98,8 @@ class PageTests(unittest.TestCase):
         expect(page.locator("h1 + .state")).to_have_text("cancelled", timeout=10_000)
 
     def test_a_dead_letter_is_shown_and_replayed(self):
-        producer = Producer({"bootstrap.servers": self.cluster.places["kafka"]})
-        producer.produce("workflow-start-events", b"this is no record", b"a key")
+        producer = Producer(client_settings(self.cluster.places["kafka"]))
+        producer.produce(f"{self.cluster.prefix}workflow-start-events", b"this is no record", b"a key")
         producer.flush()
         page = self.show("dead-letters")
         expect(page.get_by_text("a key")).to_be_visible(timeout=15_000)
@@ -157,8 +160,8 @@ class PageTests(unittest.TestCase):
 
     def test_every_view_on_every_screen(self):
         self.cluster.post("/v1/workflows", {"workflow": "Article", "input": {"topic": "x"}, "id": "seen-by-axe"})
-        producer = Producer({"bootstrap.servers": self.cluster.places["kafka"]})
-        producer.produce("workflow-start-events", b"this is no record", b"another key")
+        producer = Producer(client_settings(self.cluster.places["kafka"]))
+        producer.produce(f"{self.cluster.prefix}workflow-start-events", b"this is no record", b"another key")
         producer.flush()
         axe = Axe()
         for scheme in ["light", "dark"]:
@@ -169,6 +172,8 @@ class PageTests(unittest.TestCase):
                         self.show(view, page)
                         expect(page.locator("#connection")).to_have_text("● live", timeout=10_000)
                         page.wait_for_timeout(700)
+                        # Axe requires a heading, which a workflow's view has only after it has loaded.
+                        expect(page.get_by_role("heading", level=1)).to_be_visible()
                         self.picture(page, f"{view.replace('/', '-') or 'cluster'}-{scheme}-{width}")
                         sideways = page.evaluate("document.documentElement.scrollWidth - innerWidth")
                         self.assertLessEqual(sideways, 0, "The view scrolls horizontally.")

@@ -8,6 +8,7 @@ import unittest
 import urllib.parse
 
 from running import Cluster
+from shared_kafka import needs_local_broker
 
 CALLERS = 50
 
@@ -48,6 +49,7 @@ class PromiseTests(unittest.TestCase):
         self.assertEqual(invoice(), 1_000_000)
         self.assertEqual(call("Read"), 1_100_000)
 
+    @needs_local_broker("uses fixed cluster names")
     def test_clusters_with_different_names_share_a_broker(self):
         size = ["--silos", "2", "--agents", "1", "--gateways", "1"]
         first = self.start(*size)

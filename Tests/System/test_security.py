@@ -261,7 +261,7 @@ class SecurityTests(unittest.TestCase):
 
 class DamageTests(unittest.TestCase):
     def test_a_full_silo_still_revokes_and_cancels(self):
-        cluster = start_cluster(f"silo.state.limit.bytes={2 << 20}")
+        cluster = start_cluster(f"silo.disk.limit.bytes={2 << 20}")
         self.addCleanup(cluster.stop)
         eve = User(cluster, "eve", RUN)
         for number in range(30):

@@ -19,6 +19,7 @@ import confluent_kafka
 import confluent_kafka.admin
 import scripted_model
 from running import BINARY, ROOT, Cluster, eventually, options, run
+from shared_kafka import client_settings, needs_local_broker
 
 
 class Server(scripted_model.Model):
@@ -114,7 +115,9 @@ class ClusterCase(unittest.TestCase):
         places = ["--kafka", self.cluster.places["kafka"], "--registry", self.cluster.places["registry"]]
         ports = ["--seed", seed, "--listen-node", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"]
         settings = ["--data-dir", str(self.cluster.folder), *options({"silo.partitions": 2, "log.level": "error"})]
-        process = subprocess.Popen([BINARY, "agent", "--node-id", name, *places, *ports, *settings])
+        process = subprocess.Popen(
+            [BINARY, "agent", "--node-id", name, *places, *ports, *settings], env=self.cluster.environment
+        )
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
         eventually(f"{name} has joined", lambda: name in self.workers())
@@ -189,23 +192,23 @@ class DoctorTests(ClusterCase):
 
     def test_doctor_explains_idle_workers(self):
         # These members simulate workers that may not add partitions.
-        settings = {"bootstrap.servers": self.cluster.places["kafka"], "log_level": 0}
-        topic = confluent_kafka.admin.NewTopic("agent-tasks.gpu", 2, 1)
+        settings = client_settings(self.cluster.places["kafka"])
+        topic = f"{self.cluster.prefix}agent-tasks.gpu"
         admin = confluent_kafka.admin.AdminClient(settings)
-        admin.create_topics([topic])["agent-tasks.gpu"].result()
+        admin.create_topics([confluent_kafka.admin.NewTopic(topic, 2, 1)])[topic].result()
         member = (
             "import confluent_kafka, json, sys\n"
             "consumer = confluent_kafka.Consumer(json.loads(sys.argv[1]))\n"
-            "consumer.subscribe(['agent-tasks.gpu'])\n"
+            f"consumer.subscribe(['{topic}'])\n"
             "while True: consumer.poll(1)"
         )
         for number in range(3):
-            identity = {"group.id": "agents.gpu", "client.id": f"gpu-{number}"}
+            identity = {"group.id": f"{self.cluster.prefix}agents.gpu", "client.id": f"gpu-{number}"}
             process = subprocess.Popen([sys.executable, "-c", member, json.dumps(settings | identity)])
             self.addCleanup(process.wait)
             self.addCleanup(process.kill)
         command = ("doctor", "--data-dir", str(self.cluster.folder), "--set", "silo.partitions=2")
-        advice = "--alter --topic agent-tasks.gpu --partitions 3"
+        advice = f"--alter --topic {topic} --partitions 3"
         eventually("doctor gives the command", lambda: advice in " ".join(run(*command)[1].split()))
 
 
@@ -213,16 +216,17 @@ class GrowthTests(ClusterCase):
     arguments = ("--silos", "1", "--agents", "2", "--set", "silo.partitions=2")
 
     def test_new_partitions_are_assigned_if_the_leader_crashes_before_it_sees_them(self):
-        admin = confluent_kafka.admin.AdminClient({"bootstrap.servers": self.cluster.places["kafka"], "log_level": 0})
+        admin = confluent_kafka.admin.AdminClient(client_settings(self.cluster.places["kafka"]))
+        topic, workers = f"{self.cluster.prefix}agent-tasks", f"{self.cluster.prefix}agents.default"
 
         def assigned():
-            group = admin.describe_consumer_groups(["agents.default"])["agents.default"].result()
+            group = admin.describe_consumer_groups([workers])[workers].result()
             return [len(member.assignment.topic_partitions) for member in group.members if member.assignment]
 
         eventually("each worker has a partition", lambda: assigned() == [1, 1])
         self.kill("agent-1")
         self.kill("agent-2")
-        admin.create_partitions([confluent_kafka.admin.NewPartitions("agent-tasks", 4)])["agent-tasks"].result()
+        admin.create_partitions([confluent_kafka.admin.NewPartitions(topic, 4)])[topic].result()
         eventually("the new partitions are assigned", lambda: assigned() == [2, 2])
         for name in [self.start("RunJob", self.job("sleep", 0)) for _ in range(8)]:
             self.output(name)
@@ -304,12 +308,12 @@ class IntegrationTests(ClusterCase):
         failed = self.end(self.start("CallTool", {"text": " "}))
         self.assertEqual(failed["errorCode"], "activityFailed", failed)
 
+    @needs_local_broker("creates topics without a prefix, which all clusters would read")
     def test_external_topics(self):
-        settings = {"bootstrap.servers": self.cluster.places["kafka"], "log_level": 0}
+        settings = client_settings(self.cluster.places["kafka"])
         admin = confluent_kafka.admin.AdminClient(settings)
-        topics = [confluent_kafka.admin.NewTopic(name, 7, 1) for name in ("helpdesk.tickets", "shop.visits")]
-        for created in admin.create_topics(topics).values():
-            created.result()
+        # The local broker creates the other topic, shop.visits, when the producer first writes to it.
+        admin.create_topics([confluent_kafka.admin.NewTopic("helpdesk.tickets", 7, 1)])["helpdesk.tickets"].result()
         producer = confluent_kafka.Producer(settings)
         for number in range(30):
             key = None if number % 2 else bytes([255, number])

@@ -15,3 +15,26 @@ func callGrainFromWorkflow(_ context: WorkflowContext) async throws {
     let current = try await context.query(Counter.self, key: "visits", Counter.Read(), step: "read")
     _ = (total, current)
 }
+
+extension StreamName where Event == DocumentSummarized {
+    static var documentSummaries: StreamName<DocumentSummarized> { StreamName(topic: "document-summaries") }
+}
+
+/// Counts the summarized documents of one folder by consuming the stream `document-summaries`.
+struct Shelf: Grain, Codable {
+    static let type: GrainType = "shelf"
+    var documents = 0
+    var latest = ""
+
+    struct Read: GrainQuery {
+        typealias Reply = Shelf
+    }
+
+    static let handlers = Handlers<Self> {
+        On(.documentSummaries) { shelf, event, _ in
+            shelf.documents += 1
+            shelf.latest = event.summary
+        }
+        Query(Read.self) { shelf, _ in shelf }
+    }
+}

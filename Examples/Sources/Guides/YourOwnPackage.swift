@@ -2,6 +2,13 @@
 
 import Orchestra
 
+struct Shop: OrchestraApplication {
+    static let grains: [any Grain.Type] = [Counter.self]
+    static let workflows: [any Workflow.Type] = [Checkout.self]
+    static let agents = [desk]
+    static let activities: [any AnyActivity] = [charge, notify]
+}
+
 func connectToCluster(order: Order) async throws {
     let cluster = try await OrchestraClient.connect(to: "127.0.0.1:7600")
     let visits = try await cluster.grain(Counter.self, key: "visits").send(Counter.Add(amount: 1))

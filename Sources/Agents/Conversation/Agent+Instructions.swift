@@ -25,6 +25,7 @@ extension Agent {
     ///     By default, the agent uses the model in `settings`, or else the worker's default model.
     ///   - fallbacks: The models to try in order if a request to the model fails. The default is none.
     ///   - tools: The tools that the model may call. Their names must be unique. The default is none.
+    ///   - memory: The agent's long-term memory, such as `.user`. The default is none.
     ///   - toolPool: A separate pool for the tools, so that they can have their own secrets and limits. By default,
     ///     tools run in `pool`.
     ///   - settings: The parameters of model requests, such as the temperature.
@@ -36,14 +37,15 @@ extension Agent {
     public init(
         _ name: String, description: String = "", pool: AgentPool = .default, concurrency: Int? = nil,
         instructions: String,
-        model: String? = nil, fallbacks: [String] = [], tools: [AgentTool] = [], toolPool: AgentPool? = nil,
+        model: String? = nil, fallbacks: [String] = [], tools: [AgentTool] = [], memory: AgentMemory? = nil,
+        toolPool: AgentPool? = nil,
         settings: ExecutionSettings = ExecutionSettings(), output: OutputSchema? = nil, middleware: [Middleware] = [],
         limits: AgentLimits = AgentLimits(), budget: Budget? = nil
     ) {
         self.init(
             name, description: description, pool: pool, concurrency: concurrency, instructions: { _ in instructions },
             model: model,
-            fallbacks: fallbacks, tools: tools, toolPool: toolPool, settings: settings, output: output,
+            fallbacks: fallbacks, tools: tools, memory: memory, toolPool: toolPool, settings: settings, output: output,
             middleware: middleware, limits: limits, budget: budget)
     }
 
@@ -59,10 +61,11 @@ extension Agent {
     public init(
         _ name: String, description: String = "", pool: AgentPool = .default, concurrency: Int? = nil,
         instructions: @escaping @Sendable (AgentContext) async throws -> String, model: String? = nil,
-        fallbacks: [String] = [], tools: [AgentTool] = [], toolPool: AgentPool? = nil,
+        fallbacks: [String] = [], tools: [AgentTool] = [], memory: AgentMemory? = nil, toolPool: AgentPool? = nil,
         settings: ExecutionSettings = ExecutionSettings(), output: OutputSchema? = nil, middleware: [Middleware] = [],
         limits: AgentLimits = AgentLimits(), budget: Budget? = nil
     ) {
+        let tools = tools + (memory?.tools(name) ?? [])
         for (kind, names) in [("tool", tools.map(\.definition.name)), ("middleware", middleware.map(\.name))] {
             precondition(Set(names).count == names.count, "The agent \"\(name)\" has duplicate \(kind) names: \(names)")
         }
@@ -82,8 +85,11 @@ extension Agent {
             try await runner.work($0)
         }
         executor.isExecutor = true
-        executors = [executor]
+        helpers = [executor]
     }
+
+    /// The names of the agents that are registered with this agent.
+    package var helperNames: [String] { helpers.map(\.name) }
 
     /// The names of the MCP servers whose tools the agent uses.
     package var mcpServers: [String] { runner?.tools.compactMap(\.server?.name) ?? [] }

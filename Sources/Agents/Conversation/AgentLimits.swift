@@ -41,13 +41,20 @@ public struct AgentLimits: Codable, Sendable, Hashable {
             maxCost: [maxCost, other.maxCost].compactMap(\.self).min().map { max($0, .cents(0)) })
     }
 
+    /// Returns the limits without the tokens and the cost that have been used.
+    func remaining(after used: TokenUsage?) -> AgentLimits {
+        AgentLimits(
+            maxTurns: maxTurns, maxToolCalls: maxToolCalls,
+            maxTokens: maxTokens.map { max(max($0, 0) - (used?.totalTokens ?? 0), 0) },
+            maxCost: maxCost.map { Money(micros: max(max($0.micros, 0) - (used?.cost?.micros ?? 0), 0)) })
+    }
+
     /// Divides the unused tokens and cost equally among the called agents and the calling agent, and returns one share.
     func share(for agents: Int, after used: TokenUsage?) -> AgentLimits? {
         guard maxTokens != nil || maxCost != nil, agents > 0 else { return nil }
-        let parts = agents + 1
+        let (parts, left) = (agents + 1, remaining(after: used))
         return AgentLimits(
-            maxTurns: .max, maxToolCalls: .max,
-            maxTokens: maxTokens.map { max($0 - (used?.totalTokens ?? 0), 0) / parts },
-            maxCost: maxCost.map { Money(micros: max($0.micros - (used?.cost?.micros ?? 0), 0) / Int64(parts)) })
+            maxTurns: .max, maxToolCalls: .max, maxTokens: left.maxTokens.map { $0 / parts },
+            maxCost: left.maxCost.map { Money(micros: $0.micros / Int64(parts)) })
     }
 }

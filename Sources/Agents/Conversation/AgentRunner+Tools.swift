@@ -55,7 +55,7 @@ extension AgentRunner {
             func toolContext(_ idempotencyKey: String?) -> ToolContext {
                 ToolContext(
                     conversationID: context.workflowID, idempotencyKey: idempotencyKey, caller: context.caller,
-                    cluster: context.cluster, deadline: context.deadline)
+                    cluster: context.cluster, deadline: context.deadline, task: context)
             }
             if context.caller.user != nil {
                 context.kernel.logger.audit(
@@ -64,15 +64,19 @@ extension AgentRunner {
             // An approval allows one execution, even if this task is delivered again after a crash.
             let id = task.id ?? (call.approval == nil ? nil : context.taskID)
             guard let effect = call.effect ?? id.map({ Effect.once(task.name, $0) }) else {
-                return .text(try await call.run(toolContext(nil)))
+                let toolContext = toolContext(nil)
+                let (text, notifications) = (try await call.run(toolContext), toolContext.notifications.take())
+                let citations = toolContext.citations.take()
+                return notifications.isEmpty && citations.isEmpty
+                    ? .text(text) : .annotated(text, notifications, citations)
             }
             // A side effect must record its outcome, even if the conversation is cancelled.
             try context.cancellation.preventCancellation()
             let key = effect.key(in: Tenant(owning: context.workflowID))
+            let digest = Hexadecimal.text(of: SHA256.hash(data: Array(key.utf8)))
             let run = EffectRun(
-                call: call, effect: effect,
-                context: toolContext("effect-" + Hexadecimal.text(of: SHA256.hash(data: Array(key.utf8)))),
-                record: try context.cluster.grain(EffectRecord.self, key: key))
+                call: call, effect: effect, context: toolContext("effect-" + digest),
+                record: try context.cluster.grain(EffectRecord.self, key: digest), conversation: context.conversationID)
             return try await run.result(task.verdict, of: task.run, note: task.note)
         } catch let rejection as ToolError {
             return .text("Error: \(Secrets.shared.redacting(rejection.reason))")

@@ -24,13 +24,15 @@ struct AgentRunner: Sendable {
     private var reviewsInput: Bool { stages(among: [.input]) != nil }
 
     func work(_ context: AgentContext) async throws -> String {
-        guard let task = ConversationTask(context) else { return try await answer(context) }
+        let task = ConversationTask(context)
+        let context = context.working(for: task?.origin, budget: budget)
+        guard let task else { return try await answer(context) }
         do {
             switch task {
             case .model(let task): return try MessageCoding.text(await requestModel(task, context))
             case .review(let task): return try MessageCoding.text(await review(task, context))
             case .tool(let task): return try MessageCoding.text(await call(task, context))
-            case .summary(let count, let point, let share, _):
+            case .summary(let count, let point, let share, _, _):
                 let conversation = try await context.modelContext(count, reviewsInput: reviewsInput)
                 let requester = ModelRequester(self, limits.within(share), context)
                 return try MessageCoding.text(await requester.summarize(conversation, before: point))
@@ -55,8 +57,9 @@ struct AgentRunner: Sendable {
     private func systemMessage(for input: String, _ context: AgentContext) async throws -> ChatMessage {
         var context = context
         context.input = input
-        return .system(
-            [try await instructions(context), outputSchema?.instruction].compactMap(\.self).joined(separator: "\n\n"))
+        var sections = [try await instructions(context)]
+        for section in tools.compactMap(\.instructions) { sections.append(try await section(context)) }
+        return .system((sections + [outputSchema?.instruction].compactMap(\.self)).joined(separator: "\n\n"))
     }
 
     /// Answers with a single model request, outside a conversation. `runAgent` uses this for simple agents.
@@ -147,7 +150,7 @@ struct AgentRunner: Sendable {
         guard requester.mayHaveFilledWindow(response, request), !conversation.wasJustCompacted,
             let point = conversation.compactionPoint(.overflow)
         else {
-            throw ModelError.cutOff(response)
+            return .cutOff(reason: ModelError.cutOff(response).description, usage: response.usage)
         }
         return .needsCompaction(point: point, usage: response.usage)
     }
@@ -156,6 +159,8 @@ struct AgentRunner: Sendable {
         _ message: ChatMessage, _ usage: TokenUsage?, _ tools: [AgentTool], _ requester: ModelRequester,
         _ conversation: ModelContext
     ) -> ModelReply {
+        var message = message
+        message.citations = conversation.messages.flatMap(\.citations).mentioned(in: message.content)
         var plans = message.toolCalls.map { plan($0.name, $0.arguments, tools, requester.context) }
         let share = requester.limits.share(for: plans.count { $0.calledAgent != nil }, after: conversation.used + usage)
         for index in plans.indices where plans[index].calledAgent != nil { plans[index].share = share }

@@ -21,7 +21,7 @@ public import OrchestraWorkflows
 public struct Conversation: Workflow, InternalProperties {
     /// The name under which every cluster registers this workflow.
     public static let name = "conversation"
-    package static let internalProperties: Set<String> = ["successor", "retry", "timeout", "storedInput"]
+    package static let internalProperties: Set<String> = ["successor", "retry", "timeout", "storedInput", "origin"]
     /// The timeout of each model request and tool call. It includes time during which the server is unavailable.
     private static let stepTimeout = Duration.hours(1)
 
@@ -43,6 +43,8 @@ public struct Conversation: Workflow, InternalProperties {
     var timeout: Duration?
     /// A reference that takes the place of an input that is too large for a record.
     var storedInput: String?
+    /// The message that the conversation works on, or `nil` if that is its own input.
+    var origin: Origin?
 
     /// Creates a conversation with an agent.
     ///
@@ -84,7 +86,7 @@ public struct Conversation: Workflow, InternalProperties {
         if let text = try storedInput.map(context.resolve) ?? input {
             var turn = ConversationTurn(
                 self, IncomingMessage(id: context.id, text: text, attachments: attachments), context)
-            return try await turn.answer()
+            return try await turn.answer().content
         }
         let incoming: IncomingMessage
         do {
@@ -110,38 +112,16 @@ public struct Conversation: Workflow, InternalProperties {
     func execute<Reply: Decodable>(
         _ task: ConversationTask, _: Reply.Type, of agent: String? = nil, step: String, _ context: WorkflowContext
     ) async throws -> Reply {
+        var task = task
+        if case .review(var review) = task {
+            review.origin = origin
+            task = .review(review)
+        }
         let reply = try await context.runTask(
             of: agent ?? activeAgent, MessageCoding.text(task), step: step,
             timeout: max(timeout ?? .zero, Conversation.stepTimeout),
             retry: retry)
         return try MessageCoding.decode(Reply.self, from: Bytes(reply.utf8))
-    }
-}
-
-/// The child workflow in which an agent answers another agent. It returns its token usage even if it fails.
-struct Consultation: Workflow {
-    static let name = "consultation"
-    static let isPublic = false
-
-    var agent: String
-    var input: String
-    /// The part of the calling agent's limits that this agent may use.
-    var limits: AgentLimits?
-
-    struct Answer: Codable, Sendable {
-        var text: String
-        var usage: TokenUsage?
-    }
-
-    func run(_ context: WorkflowContext) async throws -> Answer {
-        var conversation = Conversation(with: agent, input: input)
-        conversation.limits = limits
-        var turn = ConversationTurn(conversation, .init(id: context.id, text: input), context)
-        do {
-            return Answer(text: try await turn.answer(), usage: turn.usage)
-        } catch let error as OrchestraError {
-            return Answer(text: "Error: \(error.message)", usage: turn.usage)
-        }
     }
 }
 

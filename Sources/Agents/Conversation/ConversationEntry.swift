@@ -32,6 +32,8 @@ struct ConversationEntry: Codable, Sendable {
     var summarizedCount: Int?
     /// Whether the caller supplied the message, as the input or as its history.
     var isInput: Bool?
+    /// For a user's message to a long-running conversation, the id that ``replyTo`` refers to.
+    var messageID: String?
     /// For input that a middleware has changed, the position of the original among the caller's messages of this turn.
     var replacedInput: Int?
     /// The decisions that middleware has made since the previous entry.
@@ -41,6 +43,23 @@ struct ConversationEntry: Codable, Sendable {
     /// A reference to the message's JSON, if the message is too large for a record. ``message`` is then a note that
     /// names the blob.
     var storedMessage: String?
+    /// The member of a team that the entry is about.
+    var member: Member?
+
+    struct Member: Codable, Sendable {
+        enum Stage: Codable, Sendable, Equatable {
+            /// The member has started. Its own entries begin at this index of its transcript.
+            case started(firstEntry: Int)
+            /// The member's workflow has ended. The entry has its token usage.
+            case ended
+            /// The entry is the member's message.
+            case answered
+        }
+
+        var name: String
+        var workflowID: String
+        var stage: Stage
+    }
 
     /// Whether the entry is a real user message, rather than a summary or a correction request.
     var isUserMessage: Bool { message.role == .user && summarizedCount == nil && isModelOnly == nil }
@@ -49,7 +68,21 @@ struct ConversationEntry: Codable, Sendable {
     var failedWithoutInterruption: Bool { failure != nil && failureCause != OrchestraError.Code.interrupted.rawValue }
 
     /// Whether callers see the entry as a message.
-    var isVisible: Bool { failure == nil && summarizedCount == nil && isModelOnly == nil }
+    var isVisible: Bool {
+        failure == nil && summarizedCount == nil && isModelOnly == nil && (member?.stage ?? .answered) == .answered
+    }
+
+    /// Moves a message that is too large for a record to the blob store.
+    ///
+    /// - Returns: The message's JSON, or the reference to it.
+    mutating func offloadMessage(_ context: WorkflowContext) throws -> String {
+        let stored = try context.offload(MessageCoding.text(message))
+        guard let blob = BlobReference(stored) else { return stored }
+        let note = "(This message has \(blob.size) bytes, and is in \(blob.id).)"
+        message = ChatMessage(message.role, note, name: message.name, toolCallID: message.toolCallID)
+        storedMessage = stored
+        return stored
+    }
 
     /// Returns the message as a caller receives it, without provider data.
     func visibleMessage(includesReasoning: Bool) -> ChatMessage {
@@ -64,7 +97,9 @@ struct ConversationEntry: Codable, Sendable {
 extension ChatMessage {
     var withoutProviderData: ChatMessage {
         let calls = toolCalls.map { ToolCall(id: $0.id, name: $0.name, arguments: $0.arguments) }
-        return ChatMessage(role, parts: parts, name: name, toolCalls: calls, toolCallID: toolCallID)
+        var message = ChatMessage(role, parts: parts, name: name, toolCalls: calls, toolCallID: toolCallID)
+        message.citations = citations
+        return message
     }
 }
 
@@ -92,7 +127,8 @@ extension OrchestraClient {
         if let cache { cache.transcripts.store(found, of: cache.run) }
         for discardedRange in found.compactMap(\.discardedRange) {
             for index in discardedRange.clamped(to: found.indices) {
-                (found[index].replyTo, found[index].failure) = (nil, "Discarded by a reset.")
+                (found[index].replyTo, found[index].messageID) = (nil, nil)
+                found[index].failure = "Discarded by a reset."
             }
         }
         return found

@@ -9,26 +9,33 @@ struct ConversationListener: Sendable {
     typealias EventHandler = @Sendable (ConversationEvent) async throws -> Void
 
     private enum Update: Sendable {
-        case entries([ConversationEntry])
+        case entry(ConversationEntry)
         case chunk(TokenStream.Chunk)
         case event(ConversationEvent)
     }
 
+    private let cluster: OrchestraClient
     let workflow: GrainReference<WorkflowGrain>
     private let stream: GrainReference<TokenStream>
     private let end: ContinuousClock.Instant
     private let onEvent: EventHandler?
-    private let includesReasoning: Bool
-    private let blobs: TenantBlobs
+    let includesReasoning: Bool
+    let blobs: TenantBlobs
 
     init(
         _ cluster: OrchestraClient, _ id: String, until end: ContinuousClock.Instant, includesReasoning: Bool,
         onEvent: EventHandler?
     ) throws(OrchestraError) {
+        self.cluster = cluster
         stream = try cluster.grain(TokenStream.self, key: id)
         workflow = try cluster.grain(WorkflowGrain.self, key: id)
         blobs = cluster.blobs(of: workflow.id.key)
         (self.end, self.includesReasoning, self.onEvent) = (end, includesReasoning, onEvent)
+    }
+
+    /// Returns a listener with the same settings for the conversation of a team member.
+    func listener(of id: String, onEvent: @escaping EventHandler) throws(OrchestraError) -> ConversationListener {
+        try ConversationListener(cluster, id, until: end, includesReasoning: includesReasoning, onEvent: onEvent)
     }
 
     /// Subscribes to the token stream if there is an event handler. Call this method before sending the message.
@@ -54,8 +61,13 @@ struct ConversationListener: Sendable {
         return try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }
             group.addTask {
+                let members = MemberListeners(of: self) { continuation.yield(.event($0)) }
+                defer { members.cancel() }
                 do {
-                    try await self.readLog(from: first) { continuation.yield(.entries($0)) }
+                    try await self.readLog(from: first) { entry in
+                        if self.onEvent != nil { await members.follow(entry) }
+                        continuation.yield(.entry(entry))
+                    }
                 } catch {
                     continuation.finish(throwing: error)
                 }
@@ -88,14 +100,10 @@ struct ConversationListener: Sendable {
                 case .chunk(let chunk):
                     for event in merger.apply(chunk) { try await onEvent?(event) }
                 case .event(let event): try await onEvent?(event)
-                case .entries(let entries):
-                    for entry in entries {
-                        for event in merger.apply(entry) { try await onEvent?(event) }
-                        usage = usage + entry.usage
-                        if entry.replyTo == message {
-                            return (entry, usage ?? TokenUsage(inputTokens: 0, outputTokens: 0))
-                        }
-                    }
+                case .entry(let entry):
+                    for event in merger.apply(entry) { try await onEvent?(event) }
+                    usage = usage + entry.usage
+                    if entry.replyTo == message { return (entry, usage ?? TokenUsage(inputTokens: 0, outputTokens: 0)) }
                 }
             }
             throw CancellationError()
@@ -140,14 +148,16 @@ struct ConversationListener: Sendable {
         }
     }
 
-    private func readLog(from first: Int, _ receive: ([ConversationEntry]) -> Void) async throws {
+    private func readLog(from first: Int, _ receive: (ConversationEntry) async -> Void) async throws {
         var (next, version): (Int, UInt64?) = (first, nil)
         while true {
             do throws(OrchestraError) {
                 let found = try await workflow.elements(
                     of: ConversationEntry.list, from: next, timeout: min(end - .now, .seconds(30)), newerThan: version
                 )
-                receive(try await blobs.loadingMessages(of: found.page.elements, limit: .max))
+                for entry in try await blobs.loadingMessages(of: found.page.elements, limit: .max) {
+                    await receive(entry)
+                }
                 next = found.page.first + found.page.elements.count
                 // Read the next page immediately if it exists. Otherwise wait for the transcript to change.
                 version = found.page.next == nil ? found.version : nil
@@ -157,19 +167,21 @@ struct ConversationListener: Sendable {
         }
     }
 
-    private func readTokenStream(_ receive: (TokenStream.Chunk) -> Void) async {
+    func readTokenStream(_ receive: (TokenStream.Chunk) async -> Void) async {
         var (attempt, position, version): (Int64, TokenStream.Position, UInt64) = (0, .init(), 0)
+        var run: String?
         while !Task.isCancelled {
             do throws(OrchestraError) {
                 let reply = try await stream.query(
                     TokenStream.Read(attempt: attempt, start: position), timeout: .seconds(30), newerThan: version)
+                if let found = reply.value?.run, found != run { run = try await workflow.query(GetRunID()).value }
                 version = reply.version
-                guard let chunk = reply.value else { continue }
+                guard let chunk = reply.value, chunk.run == run else { continue }
                 if chunk.attempt != attempt { position = TokenStream.Position() }
                 position.text += chunk.end.text
                 position.reasoning += chunk.end.reasoning
                 attempt = chunk.attempt
-                if !chunk.isEmpty { receive(chunk) }
+                if !chunk.isEmpty { await receive(chunk) }
             } catch {
                 // The grain's silo is unavailable. Any missed text arrives later with the transcript entry.
                 if error.code != .deadlineExceeded { try? await Task.sleep(for: .milliseconds(250)) }
@@ -191,7 +203,7 @@ struct ConversationListener: Sendable {
         }
     }
 
-    private func renewSubscription() async {
+    func renewSubscription() async {
         while true {
             do { try await Task.sleep(for: TokenStream.subscriptionTimeout / 4) } catch { return }
             _ = try? await stream.send(TokenStream.Subscribe())
@@ -249,6 +261,7 @@ struct EventMerger {
         // A summary or a correction takes the place of a response that was discarded.
         guard entry.isVisible else { return known == nil ? [] : [.restarted] }
         let message = entry.visibleMessage(includesReasoning: includesReasoning)
+        if let member = entry.member { return [.member(member.name, workflowID: member.workflowID, .message(message))] }
         guard message.role == .assistant else { return [.message(message)] }
         var events: [ConversationEvent] = []
         var rest = TokenStream.Chunk(

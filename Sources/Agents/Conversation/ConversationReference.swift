@@ -41,6 +41,12 @@ public enum ConversationEvent: Codable, Sendable, Hashable {
     /// The agent is waiting for an approval. Respond with `WorkflowHandle.submitApproval(_:_:timeout:)`. The request
     /// also appears among the pending approvals.
     case approvalRequested(ApprovalRequest)
+    /// An event of the team member with the given name: its text, reasoning, restarts, tool calls or messages.
+    ///
+    /// Members can work at the same time, so group the events by `workflowID`, which identifies one answer. An
+    /// assistant message without tool calls completes that answer. The approval requests and delays of members arrive
+    /// as ordinary events.
+    indirect case member(String, workflowID: String, ConversationEvent)
 }
 
 /// A reference to a long-running conversation with an agent.
@@ -55,6 +61,8 @@ public struct ConversationReference: Sendable {
     /// The conversation's id, which is also the id of its workflow.
     public let id: String
     let cluster: OrchestraClient
+
+    package init(id: String, cluster: OrchestraClient) { (self.id, self.cluster) = (id, cluster) }
 
     /// Sends a message and waits for the answer. The agent answers messages one at a time.
     ///
@@ -99,30 +107,76 @@ public struct ConversationReference: Sendable {
             cluster, id, until: end, includesReasoning: includesReasoning, onEvent: onEvent)
         try await listener.subscribe()
         let count = try await listener.entryCount()
-        let entries = message == nil ? [] : try await cluster.conversationEntries(count, in: id)
-        if let entryIndex = entries.firstIndex(where: { $0.replyTo == name }) {
-            let pair = [entries[..<entryIndex].last(where: \.isUserMessage), entries[entryIndex]].compactMap(\.self)
-            let loaded = try await cluster.blobs(of: id).loadingMessages(of: pair, limit: .max)
-            let known = loaded[loaded.count - 1]
-            guard loaded[0].message == .user(text, attachments: attachments)
-            else {
-                throw OrchestraError(
-                    .conflict, "The message id \"\(name)\" was already used for another message.",
-                    nextStep: "Use a unique id for each message."
-                )
-            }
+        let progress = message == nil ? .new : try await progress(of: text, attachments, as: name, amongFirst: count)
+        switch progress {
+        case .new: try await deliver(text, attachments, as: name, ifBusy: ifBusy)
+        case .received: break
+        case .answered(let known):
             return (try known.answer(), known.usage ?? TokenUsage(inputTokens: 0, outputTokens: 0))
         }
-        // The request id alone cannot detect a duplicate, because it expires after a day. The check above does.
-        let incoming = Conversation.IncomingMessage(
-            id: name, text: text, attachments: attachments.isEmpty ? nil : attachments)
-        var signal = DeliverSignal("message", text: try await cluster.blobs(of: id).offload(Payload(incoming)))
-        signal.ifBusy = ifBusy == .queue ? nil : ifBusy
-        _ = try await listener.workflow.send(signal, requestID: "message-\(name)")
         let (entry, usage) = try await cluster.whileRunning(id) {
             try await listener.answer(to: name, from: count)
         }
         return (try entry.answer(), usage)
+    }
+
+    /// Sends a message, and returns when it is stored. The agent answers it in the background.
+    ///
+    /// To get the answer later, pass the same message and id to
+    /// ``send(_:attachments:messageID:ifBusy:timeout:includesReasoning:onEvent:)``.
+    ///
+    /// - Parameters:
+    ///   - text: The message's text.
+    ///   - attachments: The images and files that accompany the text, up to 100 MiB each. The default is none.
+    ///   - name: An id of 1 to 100 bytes that makes the call idempotent.
+    ///   - ifBusy: What happens if the agent is still answering an earlier message. By default, this message waits.
+    /// - Throws: `OrchestraError` with `conflict` if the id was used for another message, `ifBusy` rejects the message,
+    ///   or the conversation has ended.
+    public func post(
+        _ text: String, attachments: [Attachment] = [], messageID name: String, ifBusy: BusyPolicy = .queue
+    ) async throws(OrchestraError) {
+        var stored: [Attachment] = []
+        for attachment in attachments { stored.append(try await cluster.blobs(of: id).store(attachment)) }
+        let workflow = try cluster.grain(WorkflowGrain.self, key: id)
+        let count = try await workflow.elements(of: ConversationEntry.list, limit: 1).page.count
+        guard case .new = try await progress(of: text, stored, as: name, amongFirst: count) else { return }
+        try await deliver(text, stored, as: name, ifBusy: ifBusy)
+    }
+
+    private enum MessageProgress {
+        case new
+        case received
+        case answered(ConversationEntry)
+    }
+
+    /// Looks for a message in the transcript. The request id alone cannot detect a duplicate, because it expires after
+    /// a day.
+    private func progress(
+        of text: String, _ attachments: [Attachment], as name: String, amongFirst count: Int
+    ) async throws(OrchestraError) -> MessageProgress {
+        let entries = try await cluster.conversationEntries(count, in: id)
+        guard
+            let index = entries.firstIndex(where: { $0.replyTo == name })
+                ?? entries.firstIndex(where: { $0.messageID == name })
+        else { return .new }
+        let pair = [entries[...index].last(where: \.isUserMessage), entries[index]].compactMap(\.self)
+        let loaded = try await cluster.blobs(of: id).loadingMessages(of: pair, limit: .max)
+        guard loaded[0].message == .user(text, attachments: attachments) else {
+            throw OrchestraError(
+                .conflict, "The message id \"\(name)\" was already used for another message.",
+                nextStep: "Use a unique id for each message.")
+        }
+        return entries[index].replyTo == name ? .answered(loaded[loaded.count - 1]) : .received
+    }
+
+    private func deliver(
+        _ text: String, _ attachments: [Attachment], as name: String, ifBusy: BusyPolicy
+    ) async throws(OrchestraError) {
+        let incoming = Conversation.IncomingMessage(
+            id: name, text: text, attachments: attachments.isEmpty ? nil : attachments)
+        var signal = DeliverSignal("message", text: try await cluster.blobs(of: id).offload(Payload(incoming)))
+        signal.ifBusy = ifBusy == .queue ? nil : ifBusy
+        _ = try await cluster.grain(WorkflowGrain.self, key: id).send(signal, requestID: "message-\(name)")
     }
 
     /// Returns the conversation's messages so far, without the agent's instructions.
@@ -135,6 +189,16 @@ public struct ConversationReference: Sendable {
 }
 
 extension OrchestraClient {
+    /// Returns the messages of a conversation, or of a workflow that runs a team. A team member's message has its name.
+    ///
+    /// - Parameter id: The id of the conversation or the workflow.
+    /// - Throws: `OrchestraError` with `notFound` if it does not exist or the caller may not read it.
+    public func transcript(of id: String) async throws(OrchestraError) -> [ChatMessage] {
+        // Reading a list does not run the workflow's access check, but this query does.
+        _ = try await grain(WorkflowGrain.self, key: id).query(GetStatus())
+        return try await transcript(in: id).messages
+    }
+
     /// Returns the messages, the total token usage and the middleware decisions of a conversation. All are empty if the
     /// conversation does not exist.
     ///

@@ -21,9 +21,20 @@ enum ConversationTask: Codable, Sendable {
     ///   - point: The number of entries that the summary replaces.
     ///   - limits: The limits that the calling agent has set, if this agent runs as a tool.
     ///   - digest: Identifies the entries, so that a fork with another input does not reuse the summary.
-    case summary(count: Int, point: Int, limits: AgentLimits? = nil, digest: String? = nil)
+    ///   - origin: The message that the conversation works on.
+    case summary(count: Int, point: Int, limits: AgentLimits? = nil, digest: String? = nil, origin: Origin? = nil)
     /// Returns the ``ModelReply/Plan`` for a call of a public tool.
     case plan(String, arguments: String)
+
+    var origin: Origin? {
+        switch self {
+        case .model(let task): task.origin
+        case .tool(let task): task.origin
+        case .summary(_, _, _, _, let origin): origin
+        case .review(let task): task.origin
+        case .plan: nil
+        }
+    }
 }
 
 /// One request to the model.
@@ -42,6 +53,7 @@ struct ModelTask: Codable, Sendable {
     var isInputReviewed: Bool?
     /// The approvals that people have given for this request.
     var approvals: [MiddlewareApproval]?
+    var origin: Origin?
 }
 
 /// The result of a ``ModelTask``.
@@ -55,6 +67,10 @@ struct ModelResult: Codable, Sendable {
         case needsApproval(MiddlewareApproval)
         /// A middleware rejected the request.
         case rejected(reason: String)
+        /// The response reached its token limit. It is discarded, but its tokens count.
+        case cutOff(reason: String, usage: TokenUsage?)
+        /// The agent answers by running a workflow.
+        case workflow(WorkflowCall)
     }
 
     var outcome: Outcome
@@ -70,6 +86,7 @@ struct ReviewTask: Codable, Sendable {
     /// The middleware that asked for the latest approval. Earlier middleware has already seen the subject.
     var resumeAt: String?
     var approvals: [MiddlewareApproval] = []
+    var origin: Origin?
 }
 
 /// The result of a ``ReviewTask``.
@@ -94,6 +111,7 @@ struct ToolTask: Codable, Sendable {
     var verdict: EffectRun.OperatorVerdict?
     var run: String?
     var note: String?
+    var origin: Origin?
 }
 
 /// A response of the model.
@@ -144,6 +162,9 @@ struct Summary: Codable, Sendable {
 enum ToolReply: Codable, Sendable, Hashable {
     /// The call's result, in the form of `MessageContent.toolResult`.
     case text(String)
+    /// The result of a call without an effect record, with the notifications that the conversation must publish and
+    /// the passages that the model may cite.
+    case annotated(String, [NotificationEvent], [Citation])
     /// It is unknown whether the call took effect.
     ///
     /// - Parameter run: The run whose outcome is unknown, or `nil` if the run cannot be identified.
@@ -169,7 +190,9 @@ extension Agent {
     /// Runs a task. In a conversation, an agent that was created from a closure receives the latest user message as its
     /// input, and its output is the answer.
     func work(_ context: AgentContext) async throws -> String {
-        guard runner == nil, !isExecutor, let task = ConversationTask(context) else { return try await run(context) }
+        guard runner == nil, workflow == nil, !isExecutor, let task = ConversationTask(context) else {
+            return try await run(context)
+        }
         guard !isActivity else {
             throw OrchestraError(
                 .invalidArgument, "\"\(name)\" is an activity, so it cannot take part in a conversation.",
@@ -180,7 +203,7 @@ extension Agent {
                 .invalidArgument, "The agent \"\(name)\" was created from a closure and has no tools.",
                 nextStep: "Create the agent with instructions and tools.")
         }
-        var messageContext = context
+        var messageContext = context.working(for: request.origin, budget: nil)
         messageContext.input = try await context.modelContext(request.count, request.entries).input
         let reply = ModelReply(message: .assistant(try await run(messageContext)), limits: AgentLimits(), plans: [])
         return try MessageCoding.text(ModelResult(outcome: .reply(reply)))
@@ -199,10 +222,8 @@ extension AgentContext {
     {
         if let known { return ModelContext(known) }
         do throws(OrchestraError) {
-            // A task id ends with the id of the run, which differs if a workflow id is reused.
-            let run = workflowID + taskID.dropFirst(workflowID.count).drop { $0 != "@" }
             var entries = try await cluster.acrossTenants.conversationEntries(
-                count, in: workflowID, cache: transcripts.map { ($0, run) })
+                count, in: workflowID, cache: transcripts.map { ($0, "\(workflowID)@\(runID)") })
             for index in entries.indices {
                 // Only the interrupted agent knows whether it has input middleware.
                 guard let name = entries[index].unreviewedBy, reviewsInput || name != agentName else { continue }

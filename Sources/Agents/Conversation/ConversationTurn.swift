@@ -42,13 +42,16 @@ struct ConversationTurn {
 
     init(_ conversation: Conversation, _ incoming: Conversation.IncomingMessage, _ context: WorkflowContext) {
         (self.conversation, messageID, self.context) = (conversation, incoming.id, context)
+        if conversation.origin == nil, incoming.id != context.id {
+            self.conversation.origin = Origin(messageID: incoming.id)
+        }
         inputs = conversation.sanitizedHistory + [.user(incoming.text, attachments: incoming.attachments ?? [])]
         // A long-running conversation does not know its number of earlier entries until it appends to them.
         transcript = Transcript(hasEarlierMessages: conversation.input == nil && conversation.storedInput == nil)
     }
 
     /// Returns the answer, or records the failure in the transcript and throws it.
-    mutating func answer() async throws -> String {
+    mutating func answer() async throws -> ChatMessage {
         do {
             do {
                 return try await converse()
@@ -88,8 +91,10 @@ struct ConversationTurn {
         }
     }
 
-    private mutating func converse() async throws -> String {
-        let new = inputs.map { ConversationEntry(message: $0, isInput: true) }
+    private mutating func converse() async throws -> ChatMessage {
+        try conversation.origin?.checkDepth()
+        var new = inputs.map { ConversationEntry(message: $0, isInput: true) }
+        if messageID != context.id { new[new.count - 1].messageID = messageID }
         try await transcript.append(new, step: "said", context)
         // If the first task carries the whole transcript, the worker does not have to query it.
         let isShort =
@@ -103,7 +108,8 @@ struct ConversationTurn {
             let task = ModelTask(
                 count: transcript.count, tools: loop?.toolChoice ?? .auto, limits: conversation.limits,
                 entries: round == 1 && isShort ? new : nil, digest: transcript.digest,
-                isInputReviewed: inputReview == .done ? true : nil, approvals: approvals.isEmpty ? nil : approvals)
+                isInputReviewed: inputReview == .done ? true : nil, approvals: approvals.isEmpty ? nil : approvals,
+                origin: conversation.origin)
             let result = try await conversation.execute(.model(task), ModelResult.self, step: "model \(round)", context)
             transcript.decisions += result.decisions ?? []
             switch result.outcome {
@@ -118,6 +124,12 @@ struct ConversationTurn {
                 try await requestApproval(approval, after: approvals.count, round)
                 approvals.append(approval)
             case .rejected(let reason): throw OrchestraError.rejection(reason)
+            case .cutOff(let reason, let discarded):
+                usage = usage + discarded
+                throw OrchestraError(.agentFailed, reason, causeCode: ModelError.Code.limitReached.rawValue)
+            case .workflow(let call):
+                inputReview = .done
+                return try await run(call)
             case .reply(let reply):
                 (inputReview, approvals) = (.done, [])
                 if let answer = try await handle(reply, round) { return answer }
@@ -125,15 +137,40 @@ struct ConversationTurn {
         }
     }
 
-    private mutating func finish(_ entry: ConversationEntry) async throws -> String {
+    private mutating func finish(_ entry: ConversationEntry) async throws -> ChatMessage {
         var answer = entry
         answer.replyTo = messageID
         try await transcript.append([answer], step: "answer", context)
-        return answer.message.content
+        return answer.message
+    }
+
+    /// Runs the workflow of an agent such as a team, and returns its output as the answer.
+    private mutating func run(_ call: WorkflowCall) async throws -> ChatMessage {
+        // A handoff can follow responses that have used a part of the limits.
+        let state = WorkflowAnswer(
+            origin: conversation.origin ?? Origin(), limits: conversation.limits?.remaining(after: usage))
+        defer { usage = usage + state.usage }
+        let text: String
+        do {
+            text = try await context.runInline(
+                call.name, version: call.version, Payload(text: call.input, isJSON: true), host: state
+            ).text
+        } catch let error as OrchestraError {
+            throw OrchestraError(
+                .agentFailed, error.message, nextStep: error.nextStep,
+                causeCode: (error.causeCode ?? error.code).rawValue)
+        }
+        var answer = ConversationEntry(message: .assistant(text), replyTo: messageID)
+        answer.message.citations = state.citations.mentioned(in: text)
+        let message = answer.message
+        _ = try answer.offloadMessage(context)
+        // The workflow has written entries of its own, so the transcript's length is not checked.
+        _ = try await context.write([answer], step: "(answer)")
+        return message
     }
 
     /// Processes a model's response, and returns the answer if the response is final.
-    private mutating func handle(_ reply: ModelReply, _ round: Int) async throws -> String? {
+    private mutating func handle(_ reply: ModelReply, _ round: Int) async throws -> ChatMessage? {
         usage = usage + reply.usage
         var rules = loop ?? ToolLoop(reply.limits)
         let directive: ToolLoop.Directive
@@ -158,6 +195,7 @@ struct ConversationTurn {
         if reply.needsOutputReview == true, !entry.message.content.isEmpty {
             let task = ReviewTask(stage: .output, subject: MiddlewareSubject(MessageContent(entry.message.content)))
             entry.message.content = try await review(task, "output \(round)").subject.content.text
+            entry.message.citations = entry.message.citations.mentioned(in: entry.message.content)
         }
         guard case .run(let actions) = directive else { return try await finish(entry) }
         let runs: [ToolOutcome]
@@ -236,7 +274,8 @@ struct ConversationTurn {
     private mutating func compact(before point: Int, _ discarded: TokenUsage?, _ round: Int) async throws {
         usage = usage + discarded
         let task = ConversationTask.summary(
-            count: transcript.count, point: point, limits: conversation.limits, digest: transcript.digest)
+            count: transcript.count, point: point, limits: conversation.limits, digest: transcript.digest,
+            origin: conversation.origin)
         let summary = try await conversation.execute(task, Summary.self, step: "summary \(round)", context)
         usage = usage + summary.usage
         transcript.decisions += summary.decisions
@@ -265,7 +304,8 @@ struct ConversationTurn {
                         let tool = ToolCallRun.stepName(of: call.name)
                         let name = actions.count == 1 ? "\(tool) \(round)" : "\(tool) \(round).\(index + 1)"
                         var run = ToolCallRun(conversation, call, plans[index], name: name, context)
-                        let message = ChatMessage(.tool, parts: try await run.result().parts, toolCallID: call.id)
+                        var message = ChatMessage(.tool, parts: try await run.result().parts, toolCallID: call.id)
+                        message.citations = run.citations
                         return (index, (.init(message: message, usage: run.usage), run.decisions, run.handoffTarget))
                     }
                 }
@@ -294,17 +334,7 @@ private struct Transcript {
     mutating func append(_ new: [ConversationEntry], step: String, _ context: WorkflowContext) async throws {
         var (entries, hashed) = (new, Array((digest ?? "").utf8))
         if !decisions.isEmpty { entries[0].decisions = exchange(&decisions, with: []) }
-        for index in entries.indices {
-            let json = try MessageCoding.text(entries[index].message)
-            let stored = try context.offload(json)
-            hashed += stored.utf8
-            guard let blob = BlobReference(stored) else { continue }
-            let (message, note) = (
-                entries[index].message, "(This message has \(blob.size) bytes, and is in \(blob.id).)"
-            )
-            entries[index].message = ChatMessage(message.role, note, toolCallID: message.toolCallID)
-            entries[index].storedMessage = stored
-        }
+        for index in entries.indices { hashed += try entries[index].offloadMessage(context).utf8 }
         count = try await context.write(
             entries, after: digest == nil ? nil : count,
             behind: { [hasEarlierMessages] in hasEarlierMessages && $0.replyTo != nil },

@@ -1,14 +1,16 @@
 import Foundation
 package import OrchestraCore
 package import OrchestraGrains
+package import OrchestraRecords
 import OrchestraWorkflows
 
 /// The permanent record of one ``Effect``, which prevents a tool from applying the effect twice.
 ///
-/// A run reserves the record, renews the reservation while the tool runs, and then settles it with the outcome.
-package struct EffectRecord: Grain, Codable, BuiltInGrain {
+/// A run reserves the record, renews the reservation while the tool runs, and then settles it with the outcome. The
+/// record's key is a digest, so a record whose arguments and result were erased contains no user data.
+package struct EffectRecord: ErasableGrain, Codable, BuiltInGrain {
     package static let type: GrainType = "effect"
-    package static let options = GrainOptions(essentialCommands: [Settle.name])
+    package static let options = GrainOptions(essentialCommands: [Settle.name, EraseData.name])
 
     /// The run that has the reservation. A live run renews its reservation periodically.
     private var runner: String?
@@ -28,8 +30,16 @@ package struct EffectRecord: Grain, Codable, BuiltInGrain {
     private var receipt: String?
     /// The owner id of the user for whom the effect was started.
     private var user: String?
+    /// The last 10 conversations that reserved the effect. Deleting one of them erases the arguments and the result.
+    private var conversations: [String]?
+    /// Whether the arguments and the result were deleted together with their conversation or user.
+    private var isErased: Bool?
 
     package init() {}
+
+    package var listing: GrainListing? {
+        isErased == true ? nil : .erasable(owner: user, at: firstAttemptTime ?? Timestamp(millisecondsSinceEpoch: 0))
+    }
 
     /// The period during which an idempotent effect may be retried. Receivers such as grains remember an idempotency
     /// key for a day, and a run can last an hour.
@@ -51,6 +61,8 @@ package struct EffectRecord: Grain, Codable, BuiltInGrain {
         case applied(receipt: String, arguments: String)
         /// The effect was applied for another user, whose arguments and result the caller must not see.
         case doneForAnotherUser
+        /// The effect was applied, and its arguments and result have been deleted.
+        case erased
     }
 
     struct Reserve: GrainCommand {
@@ -61,6 +73,8 @@ package struct EffectRecord: Grain, Codable, BuiltInGrain {
         var undone: String?
         /// The owner id of the user for whom the tool runs, if that user is authenticated.
         var user: String?
+        /// The id of the outermost conversation for which the tool runs.
+        var conversation: String?
     }
 
     struct Settle: GrainCommand {
@@ -68,6 +82,8 @@ package struct EffectRecord: Grain, Codable, BuiltInGrain {
         static let name = "Settle"
         var runner: String
         var end: Outcome
+        /// The notifications to publish if this command records that the effect was applied.
+        var notifications: [NotificationEvent]?
     }
 
     enum Outcome: Codable, Sendable, Hashable {
@@ -78,17 +94,33 @@ package struct EffectRecord: Grain, Codable, BuiltInGrain {
     }
 
     package static let handlers = Handlers<Self> {
-        Command(Reserve.self) { effect, reservation, turn in effect.reserve(reservation, at: turn.now) }
+        Command(Reserve.self) { effect, reservation, turn in
+            let result = effect.reserve(reservation, at: turn.now)
+            if let id = reservation.conversation, effect.receipt == nil, effect.runner == reservation.runner,
+                effect.isErased != true, effect.conversations?.contains(id) != true
+            {
+                effect.conversations = (effect.conversations ?? []).suffix(9) + [id]
+                try turn.register(asDependentOf: id)
+            }
+            return result
+        }
+        Command(EraseData.self) { effect, erasure, turn in
+            try effect.erase(erasure.source, &turn)
+            return NoReply()
+        }
         Command(Settle.self) { effect, settle, turn in
             guard effect.receipt == nil else { return NoReply() }
             switch settle.end {
+            case .applied where effect.isErased == true: effect.receipt = ""
             case .applied(let receipt):
                 effect.receipt = receipt
-                try turn.holdBlobsPermanently(in: effect.arguments + receipt)
+                try turn.countReferences(toBlobsIn: effect.arguments + receipt, by: 1)
+                for notification in settle.notifications ?? [] { try turn.publish(notification) }
             // Any run may report that the effect was applied. Only the current runner may report another outcome.
             case _ where effect.runner != settle.runner: break
             case .notApplied where effect.firstAttemptRun == settle.runner:
                 (effect.runner, effect.firstAttemptTime) = (nil, nil)
+                (effect.arguments, effect.conversations, effect.isErased) = ("", nil, nil)
             // The runner knows only its own outcome. An earlier run may have applied the effect.
             case .notApplied, .unknown: effect.isHeld = false
             }
@@ -96,7 +128,20 @@ package struct EffectRecord: Grain, Codable, BuiltInGrain {
         }
     }
 
+    private mutating func erase(_ source: EraseData.Source, _ turn: inout Turn) throws {
+        switch source {
+        case .workflow(let id): guard conversations?.contains(id) == true else { return }
+        case .user(let owners): guard owners.contains(where: { $0 == user }) else { return }
+        case .everything: break
+        }
+        // The effect was not applied and no run may have applied it, so the record is not needed.
+        guard runner != nil || receipt != nil else { return turn.deleteState() }
+        if let receipt { try turn.countReferences(toBlobsIn: arguments + receipt, by: -1) }
+        (arguments, receipt, user, conversations, isErased) = ("", receipt.map { _ in "" }, nil, nil, true)
+    }
+
     mutating func reserve(_ reservation: Reserve, at now: Timestamp) -> ReservationResult {
+        if receipt != nil, isErased == true { return .erased }
         if let receipt {
             let isVisible = reservation.user == nil || reservation.user == user
             return isVisible ? .applied(receipt: receipt, arguments: arguments) : .doneForAnotherUser
@@ -119,7 +164,10 @@ package struct EffectRecord: Grain, Codable, BuiltInGrain {
         }
         if isUndone || firstAttemptTime == nil { (firstAttemptTime, firstAttemptRun) = (now, reservation.runner) }
         // Store the arguments only when a run starts, so that reconciliation keeps those of the earlier run.
-        (lastStartedRun, arguments, user) = (reservation.runner, reservation.arguments, reservation.user)
+        // A renewal must not store them again after they were erased.
+        if lastStartedRun != reservation.runner { isErased = nil }
+        lastStartedRun = reservation.runner
+        if isErased != true { (arguments, user) = (reservation.arguments, reservation.user) }
         return .begin
     }
 }
@@ -130,6 +178,8 @@ struct EffectRun {
     let effect: Effect
     let context: ToolContext
     let record: GrainReference<EffectRecord>
+    /// The id of the outermost conversation.
+    var conversation: String?
     /// The unique id of this run. The task id is not enough, because two workers can have the same task after a
     /// rebalance.
     let runner = UUID().uuidString
@@ -163,6 +213,8 @@ struct EffectRun {
             case .unclear(let lastStartedRun, let isOld):
                 return try await reconcile(lastStartedRun, mayRepeat: isOld != true)
             case .underway: try await Task.sleep(for: EffectRun.pollInterval)
+            case .erased:
+                throw ToolError("The \(effect.action) of \(effect.subject) was already done. Its details were deleted.")
             case .doneForAnotherUser:
                 throw ToolError("The \(effect.action) of \(effect.subject) was already done for another user.")
             case .applied(let receipt, let arguments):
@@ -184,7 +236,7 @@ struct EffectRun {
         try await record.send(
             EffectRecord.Reserve(
                 runner: runner, arguments: call.arguments, undone: undone,
-                user: context.caller.ownerID))
+                user: context.caller.ownerID, conversation: conversation))
     }
 
     /// Runs the tool and renews the reservation until the tool returns.
@@ -257,6 +309,8 @@ struct EffectRun {
     }
 
     private func outcome() async throws -> EffectOutcome<String> {
+        // Discard the notifications of the run that failed.
+        _ = context.notifications.take()
         do {
             return try await call.reconcile(context)
         } catch {
@@ -274,6 +328,7 @@ struct EffectRun {
 
     private func settle(_ end: EffectRecord.Outcome) async throws {
         var end = end
+        let notifications = context.notifications.take()
         if case .applied(let receipt) = end {
             // The effect has been applied, so it must be recorded even if its result cannot be stored.
             let note = "The call succeeded, but its result could not be stored. It begins: "
@@ -281,11 +336,15 @@ struct EffectRun {
                 receipt: (try? await context.cluster.blobs.offload(receipt)) ?? note
                     + receipt.truncated(toBytes: 10_000))
         }
-        _ = try await record.send(EffectRecord.Settle(runner: runner, end: end), timeout: .seconds(30))
+        let settle = EffectRecord.Settle(
+            runner: runner, end: end, notifications: notifications.isEmpty ? nil : notifications)
+        _ = try await record.send(settle, timeout: .seconds(30))
     }
 }
 
 extension OrchestraError {
     /// Whether the error is a definite rejection by the receiver. Otherwise the request may have taken effect.
-    var isDefiniteRejection: Bool { ![.unavailable, .overloaded, .outcomeUnknown, .deadlineExceeded].contains(code) }
+    package var isDefiniteRejection: Bool {
+        ![.unavailable, .overloaded, .outcomeUnknown, .deadlineExceeded].contains(code)
+    }
 }

@@ -63,7 +63,6 @@ struct ModelRequester {
             var (request, kernel) = (original, context.kernel)
             request.settings.model = model
             request.timeLeft = ContinuousClock.now.duration(to: context.deadline)
-            kernel.usageLimiter.budget = runner.budget
             if let failure = failures.last {
                 kernel.logger.info(
                     "Trying a fallback model",
@@ -113,11 +112,14 @@ struct ModelRequester {
     private func complete(_ request: ChatRequest, _ kernel: Kernel, _ entryIndex: Int?) async throws(ModelError)
         -> ChatResponse
     {
+        // Clients subscribe to the outermost conversation, because they do not know its members in advance.
+        let subscribed = context.origin.isFollowed == true ? context.conversationID : context.workflowID
         guard let entryIndex,
             let stream = try? context.cluster.acrossTenants.grain(TokenStream.self, key: context.workflowID),
-            (try? await stream.send(TokenStream.HasSubscribers(), timeout: .milliseconds(500))) == true
+            (try? await context.cluster.acrossTenants.grain(TokenStream.self, key: subscribed)
+                .send(TokenStream.HasSubscribers(), timeout: .milliseconds(500))) == true
         else { return try await kernel.complete(request) }
-        let publisher = TokenPublisher(stream, entryIndex: entryIndex)
+        let publisher = TokenPublisher(stream, entryIndex: entryIndex, run: context.runID)
         // Listeners must not receive text that the output middleware has not seen.
         let isHeldBack = runner.stages(among: [.output]) != nil
         let response: ChatResponse

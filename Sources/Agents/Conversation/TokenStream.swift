@@ -25,6 +25,8 @@ struct TokenStream: InMemoryGrain, Codable {
         var reasoning = ""
         /// The tool calls of the response. They are set only when the response is complete.
         var calls: [ToolCall]?
+        /// The run of the conversation. A deleted conversation's response can remain when its id is used again.
+        var run = ""
     }
 
     /// A position in a response: the number of bytes of text and of reasoning that precede it.
@@ -61,13 +63,15 @@ struct TokenStream: InMemoryGrain, Codable {
         }
         Command(HasSubscribers.self) { stream, _, turn in stream.subscribedUntil > turn.now }
         Command(Append.self) { stream, command, _ in
-            // Order responses by transcript index first, because attempt ids depend on the workers' clocks.
+            // Order responses by run and transcript index first, because attempt ids depend on the workers' clocks.
             let new = command.chunk
-            if let other = stream.chunk, (other.entryIndex, other.attempt) > (new.entryIndex, new.attempt) {
+            if let other = stream.chunk,
+                (other.run, other.entryIndex, other.attempt) > (new.run, new.entryIndex, new.attempt)
+            {
                 return nil
             }
             if stream.chunk?.attempt != new.attempt {
-                stream.chunk = Chunk(entryIndex: new.entryIndex, attempt: new.attempt, text: "")
+                stream.chunk = Chunk(entryIndex: new.entryIndex, attempt: new.attempt, text: "", run: new.run)
             }
             if new.calls != nil {
                 stream.chunk = new
@@ -107,10 +111,10 @@ final class TokenPublisher: Sendable {
     private let output: Mutex<TokenStream.Chunk>
     private let wakeUps = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
 
-    init(_ stream: GrainReference<TokenStream>, entryIndex: Int) {
+    init(_ stream: GrainReference<TokenStream>, entryIndex: Int, run: String) {
         self.stream = stream
         let attempt = Timestamp.now.millisecondsSinceEpoch << 10 + Int64.random(in: 0..<1_024)
-        output = Mutex(TokenStream.Chunk(entryIndex: entryIndex, attempt: attempt, text: ""))
+        output = Mutex(TokenStream.Chunk(entryIndex: entryIndex, attempt: attempt, text: "", run: run))
     }
 
     func append(_ chunk: ResponseChunk) {

@@ -116,8 +116,8 @@ public struct Effect: Codable, Sendable, Hashable {
         Effect(action: action, subject: subject, isIdempotent: true)
     }
 
-    /// Returns the key of the effect's record. A subject names the same grain with or without the tenant's prefix, so
-    /// both spellings are the same effect.
+    /// Returns the text that identifies the effect. A subject names the same grain with or without the tenant's prefix,
+    /// so both spellings are the same effect.
     func key(in tenant: Tenant) -> String { tenant.key("\(action)/\(tenant.removingPrefixes(from: subject))") }
 }
 
@@ -206,6 +206,10 @@ public struct ToolContext: Sendable {
     public let cluster: OrchestraClient
     /// The instant after which the conversation no longer waits for the call.
     public let deadline: ContinuousClock.Instant
+    /// The task that runs the call.
+    var task: AgentContext?
+    let notifications = PendingNotifications()
+    let citations = OfferedCitations()
 }
 
 /// An entry in an agent's list of tools: a ``Tool`` type, an MCP server, another agent or a handoff.
@@ -226,6 +230,8 @@ public struct AgentTool: Sendable {
     var calledAgent: String?
     /// The agent that continues the conversation, if the tool is a handoff.
     var handoffTarget: String?
+    /// Returns text that is added to the agent's instructions before each model request.
+    package var instructions: (@Sendable (AgentContext) async throws -> String)?
     let read: @Sendable (_ arguments: String) throws(OrchestraError) -> Call
 
     /// The name by which the model calls the tool.
@@ -364,6 +370,34 @@ public struct AgentTool: Sendable {
                     case .unknown: .unknown
                     }
                 })
+        }
+    }
+
+    /// Returns a built-in tool whose calls are safe to repeat and need no approval.
+    ///
+    /// - Parameter properties: The schemas of the arguments. Those in `required` must be present.
+    package static func builtIn<Arguments: Decodable & Sendable>(
+        _ name: String, description: String, properties: [JSONValue.Member], required: [String],
+        run: @escaping @Sendable (Arguments, ToolContext, AgentContext) async throws -> String
+    ) -> AgentTool {
+        let schema: JSONValue = [
+            "type": "object", "properties": .object(properties), "required": .array(required.map(JSONValue.string)),
+            "additionalProperties": false,
+        ]
+        let definition = ToolDefinition(name: name, description: description, parameters: schema)
+        return AgentTool(definition: definition) { text throws(OrchestraError) in
+            let bytes = Bytes((text.isEmpty ? "{}" : text).utf8)
+            let arguments = try MessageCoding.decode(Arguments.self, from: bytes)
+            if let unknown = (try? JSONValue(parsing: bytes)).flatMap({ JSONSchema.unknownMember(in: $0, of: schema) })
+            {
+                throw OrchestraError(.invalidArgument, "The tool \(name) has no argument \"\(unknown)\".")
+            }
+            return Call(
+                arguments: text,
+                run: { context in
+                    guard let task = context.task else { throw ToolError("The tool \(name) runs only on a worker.") }
+                    return try await result(run(arguments, context, task), context)
+                }, reconcile: { _ in .notApplied })
         }
     }
 

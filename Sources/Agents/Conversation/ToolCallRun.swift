@@ -14,6 +14,8 @@ struct ToolCallRun {
 
     /// The tokens that a called agent has used.
     private(set) var usage: TokenUsage?
+    /// The passages that the result offers to the model.
+    private(set) var citations: [Citation] = []
     private(set) var decisions: [MiddlewareDecision] = []
     /// The agent that continues the conversation, if the call is a handoff and was allowed.
     private(set) var handoffTarget: String?
@@ -34,7 +36,8 @@ struct ToolCallRun {
     ) {
         (self.conversation, self.plan, self.context, callID, self.name) = (conversation, plan, context, call.id, name)
         task = ToolTask(
-            name: call.name, arguments: plan.arguments ?? call.arguments, id: plan.task.map { "\($0)/\(name)" })
+            name: call.name, arguments: plan.arguments ?? call.arguments, id: plan.task.map { "\($0)/\(name)" },
+            origin: conversation.origin)
         isOnce = plan.isOnce == true
     }
 
@@ -87,6 +90,7 @@ struct ToolCallRun {
         } catch let error as OrchestraError {
             reason = error.message
         }
+        citations = []
         // The model must not conclude that the call had no effect.
         return "Error: The call has ended, but its result was withheld. \(reason)"
     }
@@ -95,9 +99,11 @@ struct ToolCallRun {
     private mutating func ask(_ agent: String) async throws -> MessageContent {
         let request = try MessageCoding.decode(AgentTool.AgentInput.self, from: Bytes(task.arguments.utf8))
         let answer = try await context.executeChildWorkflow(
-            Consultation(agent: agent, input: request.input, limits: plan.share), step: name)
-        usage = answer.usage
-        return MessageContent(answer.text)
+            Consultation(
+                agent: agent, request: AgentRequest(request.input, limits: plan.share),
+                origin: (conversation.origin ?? Origin()).child()), step: name)
+        (usage, citations) = (answer.usage, answer.citations)
+        return MessageContent(answer.isFailure ? "Error: \(answer.text)" : answer.text)
     }
 
     private mutating func runTool() async throws -> MessageContent {
@@ -126,6 +132,10 @@ struct ToolCallRun {
             }
             switch try await run(step: step) {
             case .text(let text): return MessageContent(toolResult: text)
+            case .annotated(let text, let notifications, let offered):
+                if !notifications.isEmpty { try await context.publish(notifications, step: "notifications of \(step)") }
+                citations = offered
+                return MessageContent(toolResult: text)
             case .needsApproval(let policy, let arguments, let once):
                 (required, task.arguments, isOnce) = (policy, arguments, once || task.id != nil)
             case .unknown(let run):

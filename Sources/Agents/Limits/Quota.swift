@@ -1,5 +1,7 @@
 package import OrchestraCore
 package import OrchestraGrains
+import OrchestraModels
+import OrchestraWorkflows
 
 /// A cluster-wide limit on spending or requests, with an optional sliding time window.
 package struct Quota: Grain, Codable {
@@ -18,6 +20,16 @@ package struct Quota: Grain, Codable {
     private var buckets: [Bucket] = []
     /// The reservations that have not been settled and may be partly refunded, keyed by id.
     private var open: [String: Open] = [:]
+
+    /// The budget that this grain enforces, or `nil` for a rate limit.
+    private var budget: BudgetStatus?
+
+    private struct BudgetStatus: Codable, Sendable {
+        var name: String
+        var limit: Int64
+        /// The amount that had been spent when subscribers were last notified.
+        var spentAtNotification: Int64?
+    }
 
     private struct Open: Codable, Sendable {
         var bucket: Bucket
@@ -42,6 +54,8 @@ package struct Quota: Grain, Codable {
         var time: Int64?
         /// Whether the caller will send ``Settle`` with the actual amount.
         var isOpen: Bool
+        /// The name of the budget, or `nil` for a rate limit.
+        var budget: String?
     }
 
     enum Decision: Codable, Sendable {
@@ -58,9 +72,16 @@ package struct Quota: Grain, Codable {
     }
 
     package static let handlers = Handlers<Self> {
-        Command(Reserve.self) { quota, request, turn in quota.reserve(request, at: turn.now.millisecondsSinceEpoch) }
-        Command(Settle.self) { quota, settle, _ in
+        Command(Reserve.self) { quota, request, turn in
+            let decision = quota.reserve(request, at: turn.now.millisecondsSinceEpoch)
+            guard let name = request.budget else { return decision }
+            if quota.budget?.limit != request.limit { quota.budget = BudgetStatus(name: name, limit: request.limit) }
+            try quota.notifyIfNearlySpent(needing: request.amount <= request.limit ? request.amount : 0, &turn)
+            return decision
+        }
+        Command(Settle.self) { quota, settle, turn in
             quota.settle(settle)
+            try quota.notifyIfNearlySpent(needing: 0, &turn)
             return NoReply()
         }
     }
@@ -90,6 +111,27 @@ package struct Quota: Grain, Codable {
         }
         if request.isOpen { open[request.id] = Open(bucket: Bucket(end: end, amount: request.amount), since: now) }
         return .granted
+    }
+
+    /// Publishes `budget.nearly_spent` when 80% is spent, or when the rest is too little for a request. It publishes
+    /// again only after the limit has changed or the spending in the window has halved.
+    private mutating func notifyIfNearlySpent(needing amount: Int64, _ turn: inout Turn) throws {
+        guard let budget else { return }
+        let spent = buckets.reduce(0) { $0 + $1.amount } - open.values.reduce(0) { $0 + $1.bucket.amount }
+        if let earlier = budget.spentAtNotification {
+            if spent < earlier / 2 { self.budget?.spentAtNotification = nil }
+            return
+        }
+        guard budget.limit - spent <= max(budget.limit / 5, amount - 1) else { return }
+        self.budget?.spentAtNotification = spent
+        let data: JSONValue = [
+            "budget": .string(budget.name), "spent": .number(Money(micros: spent).description),
+            "limit": .number(Money(micros: budget.limit).description),
+        ]
+        try turn.publish(
+            NotificationEvent(
+                .budgetNearlySpent, title: "The budget \(budget.name) is nearly spent.", data: data,
+                to: .readers(owner: nil)))
     }
 
     private mutating func settle(_ settle: Settle) {

@@ -9,8 +9,8 @@ package struct UsageLimiter: ModelRequestLimiter {
     package var requestsPerMinute: Int?
     /// The number of those requests that one tenant may send, or `nil` for no separate limit.
     package var tenantRequestsPerMinute: Int?
-    /// The budget of the task's agent.
-    var budget: Budget?
+    /// The budgets of the task's agent and of the teams that it works for.
+    var budgets: [Budget] = []
     /// The remaining cost limit of the current message.
     var cost: Money?
     /// A client that adds no tenant prefix to keys, because limits are cluster-wide unless they are declared per
@@ -30,24 +30,59 @@ package struct UsageLimiter: ModelRequestLimiter {
 
     package init() {}
 
-    /// A budget reservation. The unused part is refunded when the actual cost is known.
+    /// The reservations of one request. The unused part is refunded when the actual cost is known.
     struct Permit: Sendable {
-        fileprivate var budget: (grain: GrainReference<Quota>, id: String)?
+        fileprivate var reservations: [(grain: GrainReference<Quota>, id: String)] = []
         fileprivate var price: ModelPrices.Price?
 
         func settle(_ usage: TokenUsage?) async {
             // If the server reports no usage, keep the whole reservation, because the request may have cost that much.
-            guard let (grain, id) = budget, let price, let usage else { return }
-            let cost = price.cost(of: usage)
-            _ = try? await grain.send(Quota.Settle(id: id, amount: cost.micros))
+            guard let price, let usage else { return }
+            for (grain, id) in reservations {
+                _ = try? await grain.send(Quota.Settle(id: id, amount: price.cost(of: usage).micros))
+            }
         }
+    }
+
+    package func admit(
+        _ request: inout EmbeddingRequest, budget: Budget?, model: String, prices: ModelPrices
+    ) async throws(ModelError) -> Settlement {
+        let budgets = budgets + [budget].compactMap(\.self)
+        guard !budgets.isEmpty else { return Permit().settle }
+        let price = try prices.price(of: model)
+        // A text has at most one token per byte, and a few tokens that mark its start and end.
+        let tokens = request.texts.reduce(0) { $0 + $1.utf8.count + 4 }
+        request.isSentOnce = true
+        let maximumCost = price.cost(of: TokenUsage(inputTokens: tokens, outputTokens: 0))
+        return try await reserve(maximumCost, at: price, in: budgets).settle
+    }
+
+    /// Reserves an amount in all budgets, or in none of them.
+    private func reserve(
+        _ amount: Money, at price: ModelPrices.Price, in budgets: [Budget]
+    ) async throws(ModelError) -> Permit {
+        var (permit, keys): (Permit, Set<String>) = (Permit(price: price), [])
+        for budget in budgets {
+            let key = (budget.isPerTenant ? tenant : .none).key("budget/\(budget.name)")
+            guard keys.insert(key).inserted else { continue }
+            let reservation = Quota.Reserve(
+                id: GeneratedRequestID.make(for: .seconds(3_600)), amount: amount.micros, limit: budget.limit.micros,
+                time: budget.period?.wholeMilliseconds, isOpen: true, budget: budget.name)
+            do throws(ModelError) {
+                permit.reservations.append((try await reserve(reservation, of: key), reservation.id))
+            } catch {
+                await permit.settle(TokenUsage(inputTokens: 0, outputTokens: 0))
+                throw error
+            }
+        }
+        return permit
     }
 
     package func admit(_ request: inout ChatRequest, model: String, prices: ModelPrices) async throws(ModelError)
         -> Settlement
     {
         var permit = Permit()
-        if budget != nil || cost != nil {
+        if !budgets.isEmpty || cost != nil {
             let price = try prices.price(of: model)
             let written = request.settings.maxTokens ?? UsageLimiter.defaultOutputTokens
             request.settings.maxTokens = written
@@ -59,15 +94,7 @@ package struct UsageLimiter: ModelRequestLimiter {
                         + "but only \(max(cost, .cents(0))) is left for this message.",
                     nextStep: "Raise the agent's limits, or lower maxTokens in its settings.")
             }
-            if let budget {
-                let id = GeneratedRequestID.make(for: .seconds(3_600))
-                let grain = try await reserve(
-                    Quota.Reserve(
-                        id: id, amount: maximumCost.micros, limit: budget.limit.micros,
-                        time: budget.period?.wholeMilliseconds, isOpen: true),
-                    of: (budget.isPerTenant ? tenant : .none).key("budget/\(budget.name)"))
-                permit = Permit(budget: (grain, id), price: price)
-            }
+            permit = try await reserve(maximumCost, at: price, in: budgets)
             // Disable HTTP retries, because each attempt can cost money and needs its own reservation.
             request.isSentOnce = true
         }

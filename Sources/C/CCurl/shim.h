@@ -1,5 +1,7 @@
 #pragma once
 #include <curl/curl.h>
+#include <fcntl.h>
+#include <netdb.h>
 
 // libcurl's option setters and getters are variadic. Swift cannot call them, so these functions wrap them.
 
@@ -23,6 +25,19 @@ static inline CURLcode ccurl_set_callback(CURL *handle, CURLoption option, curl_
 }
 static inline CURLcode ccurl_set_before_request(CURL *handle, curl_prereq_callback value) {
     return (curl_easy_setopt)(handle, CURLOPT_PREREQFUNCTION, value);
+}
+static inline CURLcode ccurl_set_open_socket(CURL *handle, curl_opensocket_callback value) {
+    return (curl_easy_setopt)(handle, CURLOPT_OPENSOCKETFUNCTION, value);
+}
+/// Opens a socket as libcurl would. `address` is the argument of its callback.
+static inline curl_socket_t ccurl_open_socket(struct curl_sockaddr *address) {
+    curl_socket_t result = socket(address->family, address->socktype, address->protocol);
+    if (result != CURL_SOCKET_BAD) fcntl(result, F_SETFD, FD_CLOEXEC);
+    return result;
+}
+/// Writes the IP address of `address` as text, and returns whether it succeeded.
+static inline int ccurl_address_text(struct curl_sockaddr *address, char *text, int capacity) {
+    return getnameinfo(&address->addr, address->addrlen, text, capacity, NULL, 0, NI_NUMERICHOST) == 0;
 }
 static inline CURLcode ccurl_get_long(CURL *handle, CURLINFO info, long *value) {
     return (curl_easy_getinfo)(handle, info, value);

@@ -26,6 +26,10 @@ static inline int copenssl_require_tls13(SSL_CTX *context) {
 static inline int copenssl_require_tls12(SSL_CTX *context) {
     return SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION);
 }
+// Sets the host name for Server Name Indication (SNI).
+static inline int copenssl_set_server_name(SSL *connection, const char *name) {
+    return (int)SSL_set_tlsext_host_name(connection, name);
+}
 // Makes idle connections free their read and write buffers.
 static inline void copenssl_release_buffers(SSL_CTX *context) { SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS); }
 static inline void copenssl_cache_no_sessions(SSL_CTX *context) {

@@ -2,7 +2,7 @@ import ArgumentParser
 import OrchestraNode
 
 /// `orchestra broker`: runs the local Kafka-compatible broker and schema registry.
-struct BrokerCommand: AsyncParsableCommand {
+struct BrokerCommand: ApplicationCommand {
     static let configuration = CommandConfiguration(
         commandName: "broker",
         abstract: "Run a durable, single-node broker and schema registry for development.",
@@ -44,7 +44,7 @@ struct BrokerCommand: AsyncParsableCommand {
         }
     }
 
-    func run() async throws {
+    func run(_ application: Orchestra) async throws {
         let flags: [ConfigurationFlag?] = [
             .init(ConfigurationKeys.brokerListen, "--listen", listen),
             .init(ConfigurationKeys.brokerFsync, "--fsync", fsync ? "on" : nil),
@@ -53,6 +53,6 @@ struct BrokerCommand: AsyncParsableCommand {
         ]
         try await NodeProcess.run(
             role: "broker", supervision: supervision, load: { try options.load(flags) },
-            build: { try Node.broker($0, runsKafka: !withoutKafka, runsRegistry: !withoutRegistry) })
+            build: { try Node.broker(of: application, $0, runsKafka: !withoutKafka, runsRegistry: !withoutRegistry) })
     }
 }

@@ -23,7 +23,7 @@ struct ChatCommand: ApplicationCommand {
               echo "Where is my order 17?" | \(commandName) chat desk
             """)
 
-    @Argument(help: ArgumentHelp("The name of an agent that has instructions.", valueName: "agent"))
+    @Argument(help: ArgumentHelp("The name of a team, or of an agent that has instructions.", valueName: "agent"))
     var agent: String
 
     @Option(help: ArgumentHelp("The conversation's ID. By default, a new conversation starts.", valueName: "id"))
@@ -58,6 +58,7 @@ struct ChatCommand: ApplicationCommand {
             let text = line.trimmingCharacters(in: .whitespaces)
             if text.isEmpty { continue }
             let isReasoning = Mutex(false)
+            let members = Mutex(MemberOutput())
             do {
                 _ = try await chat.send(
                     text, attachments: exchange(&attachments, with: []), timeout: .seconds(cluster.timeout ?? 86_400),
@@ -66,7 +67,9 @@ struct ChatCommand: ApplicationCommand {
                     // End the line of reasoning before any other output.
                     let isPiece = if case .reasoning = event { true } else { false }
                     if isReasoning.withLock({ exchange(&$0, with: isPiece) }), !isPiece { Console.printError("") }
+                    if let text = members.withLock({ $0.text(for: event) }) { Console.write(text, to: STDERR_FILENO) }
                     switch event {
+                    case .member: break
                     case .text(let piece): Console.write(piece, to: STDOUT_FILENO)
                     case .reasoning(let piece): Console.write(piece, to: STDERR_FILENO)
                     case .restarted: Console.print("\n(The reply was interrupted and starts again.)")
@@ -118,15 +121,28 @@ struct ChatCommand: ApplicationCommand {
         Console.printError(
             "\(request.title)\n  \(request.details)\n  Approvers: \(request.approvers). To approve later: \(command)")
         guard isTerminal else { return }
-        let reply = await ChatCommand.line(prompt: "y: approve, n: reject, Enter: leave pending > ")?.lowercased() ?? ""
-        guard let first = reply.first, "yn".contains(first) else { return }
+        var decision: Approval?
+        while decision == nil {
+            let reply = await ChatCommand.line(prompt: "y [note]: approve, n [note]: reject, Enter: leave pending > ")
+            guard let reply, !reply.allSatisfy(\.isWhitespace) else { return }
+            decision = ChatCommand.decision(in: reply)
+            if decision == nil { Console.printError("Start with y or n and a space, as in \"y Use a larger font.\"") }
+        }
+        guard let decision else { return }
         do throws(OrchestraError) {
-            try await client.workflow(Conversation.self, id: request.workflowID).submitApproval(
-                request.step, Approval(isApproved: first == "y", decidedBy: NSUserName()))
+            try await client.workflow(Conversation.self, id: request.workflowID).submitApproval(request.step, decision)
         } catch {
             guard error.code == .conflict else { throw error }
             Console.printError(error.message)
         }
+    }
+
+    /// Returns the decision in a reply, or `nil` if it is unclear. A sentence such as "You must not" is no approval.
+    static func decision(in reply: String) -> Approval? {
+        let words = reply.trimmingWhiteSpace().split(separator: " ", maxSplits: 1).map(String.init)
+        let choices = words.count == 1 ? ["y", "yes", "n", "no"] : ["y", "n"]
+        guard let first = words.first?.lowercased(), choices.contains(first) else { return nil }
+        return Approval(isApproved: first.hasPrefix("y"), note: words.dropFirst().first, decidedBy: NSUserName())
     }
 
     /// Reads a line on a dedicated thread, because waiting for the user would block the cooperative thread pool.

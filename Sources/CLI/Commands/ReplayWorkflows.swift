@@ -32,7 +32,7 @@ struct ReplayWorkflows: ApplicationCommand {
                 "\(finding.workflow.workflowID) (\(finding.workflow.workflow)): \(finding.problem.consoleText)")
         }
         if report.isIncomplete {
-            Console.printError("Some workflows may be missing because a partition is being moved.")
+            Console.printError("Some workflows may be missing because a partition is moving or unavailable.")
         }
         guard report.findings.isEmpty else {
             Console.printError("\(report.findings.count) of \(report.count) workflows would be suspended.")

@@ -31,7 +31,7 @@ struct RootCommand: AsyncParsableCommand {
                     name: "Common",
                     subcommands: [
                         UpCommand.self, RunCommand.self, ChatCommand.self, WorkflowCommand.self, CallCommand.self,
-                        KeysCommand.self,
+                        KnowledgeCommand.self, KeysCommand.self, DeleteCommand.self,
                     ]),
                 CommandGroup(
                     name: "Node",
@@ -39,7 +39,8 @@ struct RootCommand: AsyncParsableCommand {
                 CommandGroup(
                     name: "Utility",
                     subcommands: [
-                        NewCommand.self, ClusterCommand.self, DoctorCommand.self, RecoverCommand.self,
+                        NewCommand.self, ClusterCommand.self, DoctorCommand.self, BackupCommand.self,
+                        RestoreCommand.self, RecoverCommand.self,
                         SchemasCommand.self, ConfigCommand.self,
                     ]),
             ])

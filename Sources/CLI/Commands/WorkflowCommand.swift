@@ -21,7 +21,7 @@ struct WorkflowCommand: AsyncParsableCommand {
         subcommands: [
             ListWorkflows.self, ListApprovals.self, ShowWorkflow.self, ApproveStep.self, RejectStep.self,
             SignalWorkflow.self, CancelWorkflow.self, ResumeWorkflow.self, ResetWorkflow.self, ForkWorkflow.self,
-            ReplayWorkflows.self,
+            BatchWorkflows.self, ReplayWorkflows.self,
         ])
 }
 

@@ -2,6 +2,7 @@ import ArgumentParser
 import Foundation
 import OrchestraCore
 import OrchestraGrains
+import OrchestraKnowledge
 import OrchestraNode
 import OrchestraSilo
 import OrchestraWorkflows
@@ -13,31 +14,15 @@ struct ListWorkflows: AsyncParsableCommand {
               \(commandName) workflow list --workflow Article --status running,suspended
             """)
 
-    @Option(help: ArgumentHelp("List only workflows with this name.", valueName: "name"))
-    var workflow: String?
-
-    @Option(
-        help: ArgumentHelp(
-            "List only workflows with these statuses: "
-                + "\(WorkflowSnapshot.Status.allCases.map(\.rawValue).joined(separator: ", ")).",
-            valueName: "statuses"),
-        transform: { text in
-            try text.split(separator: ",").map { name in
-                guard let status = WorkflowSnapshot.Status(rawValue: String(name)) else {
-                    throw ValidationError("\"\(name)\" is not a valid status.")
-                }
-                return status
-            }
-        })
-    var status: [WorkflowSnapshot.Status] = []
-
+    @OptionGroup(title: "Filter") var selection: FilterOptions
     @OptionGroup var page: PageOptions
     @OptionGroup var cluster: SiloOptions
 
     func run() async throws {
-        let client = try await cluster.client()
+        var client = try await cluster.client()
+        if selection.tenant != nil { client = try client.restricted(to: selection.tenant) }
         let list = try await client.workflows(
-            named: workflow, Set(status), limit: page.limit, after: page.after, timeout: cluster.timeLeft)
+            matching: selection.filter(), limit: page.limit, after: page.after, timeout: cluster.timeLeft)
         let rows = list.workflows.map { workflow in
             [
                 workflow.workflowID, workflow.workflow, workflow.status.rawValue, workflow.acceptedAt.text,
@@ -70,7 +55,8 @@ struct ListApprovals: AsyncParsableCommand {
         let rows = list.requests.map { request in
             [
                 request.workflowID, request.step, request.approvers, request.deadline.text, request.id,
-                request.title.shortLine, request.details.shortLine,
+                request.title.shortLine,
+                request.details.split(whereSeparator: \.isWhitespace).joined(separator: " ").shortLine,
             ]
         }
         page.show(
@@ -95,7 +81,7 @@ struct PageOptions: ParsableArguments {
         Console.print(
             (rows.isEmpty ? ["No results."] : TextTable(header: header, rows: rows).lines).joined(separator: "\n"))
         if let next { Console.print("For the next page, pass --after \(next)") }
-        if isIncomplete { Console.print("Some results may be missing because a partition is being moved.") }
+        if isIncomplete { Console.print("Some results may be missing because a partition is moving or unavailable.") }
     }
 }
 

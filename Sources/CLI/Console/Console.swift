@@ -8,7 +8,12 @@ enum Console {
 
     static func printError(_ text: String) { write(Secrets.shared.redacting(text) + "\n", to: STDERR_FILENO) }
 
-    /// Clears the terminal. This is the only escape sequence that the console emits.
+    /// Replaces the current line of standard error, which must be a terminal.
+    static func replaceLine(with text: String) {
+        writeAll("\r\u{1B}[K" + text.withoutControlCharacters, to: STDERR_FILENO)
+    }
+
+    /// Clears the terminal.
     static func clear() { writeAll("\u{1B}[H\u{1B}[2J", to: STDOUT_FILENO) }
 
     /// Writes `text` and ignores errors, because there is nowhere to report them.

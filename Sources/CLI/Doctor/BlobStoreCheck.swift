@@ -3,11 +3,10 @@ import OrchestraBlobStores
 import OrchestraCore
 import OrchestraGrains
 import OrchestraNode
-import OrchestraTransport
 
 /// Checks that the blob store works, and that all running nodes use it.
 enum BlobStoreCheck {
-    static func findings(_ configuration: ResolvedConfiguration, _ running: ClusterState?) async -> [Finding] {
+    static func findings(_ configuration: ResolvedConfiguration, _ cluster: OrchestraClient?) async -> [Finding] {
         let store = configuration.makeBlobStore()
         let own: String
         do throws(OrchestraError) {
@@ -26,7 +25,7 @@ enum BlobStoreCheck {
             return [Finding(.error, error.message, error.nextStep)]
         }
         let works = Finding(.ok, "The blob store at \(store) can be written and read.")
-        guard let reports = await reports(configuration, running), !reports.isEmpty else {
+        guard let cluster, let reports = try? await BlobStoreRegistry.reports(in: cluster), !reports.isEmpty else {
             guard configuration.optional(ConfigurationKeys.kafkaBootstrapServers) != nil else { return [works] }
             return [
                 works,
@@ -36,18 +35,6 @@ enum BlobStoreCheck {
             ]
         }
         return [works] + compare(reports, with: own)
-    }
-
-    private static func reports(_ configuration: ResolvedConfiguration, _ running: ClusterState?) async
-        -> [BlobStoreRegistry.Report]?
-    {
-        let seeds =
-            configuration.optional(ConfigurationKeys.clusterSeeds)
-            ?? configuration.optional(ConfigurationKeys.clusterJoinDNS)
-        let peers =
-            seeds ?? running?.silos.compactMap { HostAndPort($0) } ?? configuration[ConfigurationKeys.gatewaySilos]
-        guard let handler = try? await configuration.connect(to: peers, timeout: .seconds(2)) else { return nil }
-        return try? await BlobStoreRegistry.reports(in: OrchestraClient(handler: handler))
     }
 
     private static func compare(_ reports: [BlobStoreRegistry.Report], with own: String) -> [Finding] {

@@ -40,7 +40,9 @@ struct DoctorCommand: ApplicationCommand {
             on: DataDirectory(path: configuration[ConfigurationKeys.dataDirectory]))
         report(await Self.registry(configuration, running, http))
         report(await Self.kafka(configuration, running))
-        report(await BlobStoreCheck.findings(configuration, running))
+        let cluster = await configuration.connect(toSilosOf: running).map { OrchestraClient(handler: $0) }
+        report(await SiloCheck.findings(cluster))
+        report(await BlobStoreCheck.findings(configuration, cluster))
         await ModelCheck.run(configuration, application, http, report: report)
         await http.close()
         guard findings.allSatisfy({ $0.severity != .error }) else { throw CommandFailure() }
@@ -198,7 +200,7 @@ struct DoctorCommand: ApplicationCommand {
         let counts = try? await admin.partitionCounts(of: topics.filter(AgentPool.isTaskTopic), timeout: .seconds(10))
         var findings: [Finding] = []
         for (topic, count) in (counts ?? [:]).sorted(by: { $0.key < $1.key }) {
-            let pool = AgentPool(String(topic.dropFirst(Topics.agentTasks.count + 1))) ?? .default
+            let pool = AgentPool(topic: topic) ?? .default
             guard let workers = try? await admin.describeGroup(pool.groupID, timeout: .seconds(10)).members.count,
                 workers > count
             else { continue }

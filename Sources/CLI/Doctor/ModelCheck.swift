@@ -43,6 +43,7 @@ enum ModelCheck {
                         "Set agent.prices on its workers. Without a price, every message fails.")
                 })
         }
+        report(await checkEmbeddings(configuration, application, catalog))
         var (checked, references): (Set<String>, Set<String?>) = ([], [])
         for reference in catalog.names + application.agents.flatMap(\.modelReferences) + [nil] {
             guard references.insert(reference).inserted else { continue }
@@ -54,6 +55,24 @@ enum ModelCheck {
             guard !(model is ExtractiveSummaryModel), checked.insert(description).inserted || isNamed else { continue }
             let name = isNamed ? "The model \(reference ?? "") (\(description))" : "The model \(description)"
             report(await roundTrip(model, ExecutionSettings(model: id), name: name))
+        }
+    }
+
+    private static func checkEmbeddings(
+        _ configuration: ResolvedConfiguration, _ application: Orchestra, _ catalog: ModelCatalog
+    ) async -> [Finding] {
+        do {
+            guard let model = try configuration.embeddingModel(of: application, among: catalog) else { return [] }
+            let embeddings = try await model.embed(EmbeddingRequest(["A test."], timeLeft: timeout))
+            try embeddings.validate(count: 1)
+            return [
+                Finding(
+                    .ok, "The embedding model \(model.defaultModel) returns \(embeddings.vectors[0].count) dimensions.")
+            ]
+        } catch let error as ModelError {
+            return [Finding(.error, "The embedding model failed. \(error.message)", error.nextStep)]
+        } catch {
+            return [Finding(.error, RootCommand.describe(error))]
         }
     }
 

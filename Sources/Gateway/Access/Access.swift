@@ -79,7 +79,10 @@ package final class Access: Sendable {
 
     /// Returns the sender of a request, or `nil` if required credentials are missing.
     private func principal(_ headers: HTTPFields) async throws(Problem) -> Principal? {
-        let credentials = headers[values: .authorization]
+        // Browsers cannot add headers to a WebSocket request, so they send the credential as a subprotocol.
+        let credentials =
+            headers[values: .authorization]
+            + headers.subprotocols.filter { $0.hasPrefix("bearer.") }.map { "Bearer \($0.dropFirst(7))" }
         let allowsAnonymous = isOpen && (isOpenToProxies || !headers.isProxied)
         guard let first = credentials.first else { return allowsAnonymous ? .anonymous : nil }
         let parts = first.split(separator: " ", omittingEmptySubsequences: true)
@@ -123,8 +126,8 @@ package final class Access: Sendable {
         return problem
     }
 
-    /// Compares two digests in constant time, to prevent timing attacks.
-    private static func isEqual(_ left: String, _ right: String) -> Bool {
+    /// Compares two digests or signatures in constant time, to prevent timing attacks.
+    static func isEqual(_ left: String, _ right: String) -> Bool {
         left.utf8.count == right.utf8.count && zip(left.utf8, right.utf8).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0
     }
 
@@ -154,6 +157,11 @@ package final class Access: Sendable {
 }
 
 extension HTTPFields {
+    /// The subprotocols that a WebSocket request offers.
+    var subprotocols: [String] {
+        self[values: .secWebSocketProtocol].flatMap { $0.split(separator: ",") }.map { String($0).trimmingWhiteSpace() }
+    }
+
     /// Whether the request has a header that proxies add. Not every proxy adds one.
     fileprivate var isProxied: Bool {
         ["forwarded", "x-forwarded-for", "x-forwarded-host", "x-real-ip", "via"].contains {

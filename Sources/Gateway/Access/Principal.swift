@@ -2,8 +2,8 @@ import HTTPTypes
 import OrchestraCore
 import OrchestraWorkflows
 
-/// A permission of an API key or a token.
-package enum Scope: String, Codable, Sendable, Hashable, CaseIterable {
+/// A permission of an API key, a token or a user whom a gateway extension has identified.
+public enum Scope: String, Codable, Sendable, Hashable, CaseIterable {
     /// Start workflows and conversations, and read, signal, resume and cancel the caller's own.
     case runWorkflows = "workflows:run"
     /// Read all workflows of the tenant.
@@ -12,6 +12,7 @@ package enum Scope: String, Codable, Sendable, Hashable, CaseIterable {
     case manageWorkflows = "workflows:manage"
     /// Decide approval requests.
     case decide = "workflows:decide"
+    /// Call the application's grains.
     case callGrains = "grains:call"
     /// Inspect the cluster, and use the caller's other scopes to read in every tenant.
     case readCluster = "cluster:read"
@@ -39,9 +40,11 @@ struct Principal: Sendable {
     /// Creates an authenticated principal.
     ///
     /// `groups` lists the groups whose approval requests the user may decide. Pass `nil` for all groups.
+    /// `otherRequesters` has the requester ids of the same person's linked accounts.
     init(
         _ authentication: Caller.Authentication, user: String, tenant: Tenant, groups: Set<String>?, scopes: Set<Scope>,
-        keyID: String? = nil, claims: [String: JSONValue] = [:], expiresAt: Timestamp?
+        keyID: String? = nil, claims: [String: JSONValue] = [:], otherRequesters: Set<String> = [],
+        expiresAt: Timestamp?
     ) {
         self.scopes = tenant == .none ? scopes : scopes.subtracting(Scope.ofCluster)
         (self.tenant, self.expiresAt) = (tenant, expiresAt)
@@ -53,7 +56,7 @@ struct Principal: Sendable {
         fields.homeTenant = tenant == .none ? nil : tenant.name
         fields.groups = groups ?? []
         fields.permissions = Set(scopes.compactMap { permissions[$0] } + (groups == nil ? [.anyGroup] : []))
-        fields.isDirect = true
+        (fields.isDirect, fields.otherRequesters) = (true, otherRequesters)
         caller = Caller(fields)
     }
 

@@ -87,7 +87,7 @@ struct ActionEndpoint: Sendable {
         let (workflow, step) = try ApprovalRequest.parse(id: id)
         context.audit?.note(workflow: workflow, ["approval": id])
         return try await bodies.members(["decision", "note", "edited", "by"], request, context) { body in
-            let decision = try approval(body)
+            let decision = try ActionEndpoint.approval(body)
             context.audit?.note([
                 "decision": decision.isApproved ? "approve" : "reject", "edited": "\(decision.edited != nil)",
             ])
@@ -154,7 +154,8 @@ struct ActionEndpoint: Sendable {
         }
     }
 
-    private func approval(_ body: [String: JSONValue]) throws(Problem) -> Approval {
+    /// Reads a decision from the members of a request.
+    static func approval(_ body: [String: JSONValue]) throws(Problem) -> Approval {
         guard let decision = try body.text("decision"), ["approve", "reject"].contains(decision) else {
             throw Problem(
                 .badRequest, "invalidArgument", "The member \"decision\" is missing or invalid.",

@@ -21,7 +21,7 @@ struct ConversationEndpoint: Sendable {
     /// The timeout of one answer. It is long because the agent may wait for an approval.
     private static let timeout = Duration.seconds(3_600)
 
-    private struct Update: Sendable {
+    struct Update: Sendable {
         var name: String
         var data: JSONValue
     }
@@ -69,12 +69,8 @@ struct ConversationEndpoint: Sendable {
                     .badRequest, "invalidArgument", "\"agent\" or \"text\" is missing or empty.",
                     nextStep: #"Send {"agent": "the agent's name", "text": "your message"}."#)
             }
-            guard let includesReasoning = (body["reasoning"] ?? false).boolValue else {
-                throw Problem.invalid("\"reasoning\" is not a Boolean.", "Use true or false, without quotes.")
-            }
-            guard let ifBusy = BusyPolicy(rawValue: try body.text("ifBusy") ?? "queue") else {
-                throw Problem.invalid("\"ifBusy\" is not a known policy.", #"Use "queue", "interrupt" or "reject"."#)
-            }
+            let includesReasoning = try body.boolean("reasoning") ?? false
+            let ifBusy = try ConversationEndpoint.busyPolicy(body)
             var message = Message(
                 text: text, attachments: [], id: try body.text("message"), ifBusy: ifBusy,
                 includesReasoning: includesReasoning)
@@ -98,8 +94,15 @@ struct ConversationEndpoint: Sendable {
         }.response(streams, inputSize: message.text.utf8.count, context)
     }
 
+    static func busyPolicy(_ body: [String: JSONValue]) throws(Problem) -> BusyPolicy {
+        guard let policy = BusyPolicy(rawValue: try body.text("ifBusy") ?? "queue") else {
+            throw Problem.invalid("\"ifBusy\" is not a known policy.", #"Use "queue", "interrupt" or "reject"."#)
+        }
+        return policy
+    }
+
     /// Reads a list of blob ids or attachment objects.
-    private static func attachments(_ value: JSONValue) throws -> [Attachment] {
+    static func attachments(_ value: JSONValue) throws -> [Attachment] {
         guard let elements = value.arrayValue, elements.count <= WorkflowAdmission.maximumAttachments else {
             throw Problem.invalid(
                 "\"attachments\" is not a list of at most \(WorkflowAdmission.maximumAttachments) elements.",
@@ -134,18 +137,13 @@ struct ConversationEndpoint: Sendable {
             }
             return Update(name: "answer", data: ["text": .string(text), "usage": usage.members])
         } catch {
-            guard let error = error as? OrchestraError else { return nil }
-            return Update(
-                name: "failure",
-                data: [
-                    "message": .string(error.message), "nextStep": .string(error.nextStep),
-                    "code": .string(error.code.rawValue), "cause": .string(error.causeCode?.rawValue),
-                ])
+            return (error as? OrchestraError).map(Update.init(failure:))
         }
     }
 
-    private static func update(_ event: ConversationEvent) -> Update {
+    static func update(_ event: ConversationEvent) -> Update {
         switch event {
+        case .member(let name, let id, let event): Update(member: name, workflowID: id, update(event))
         case .text(let text): Update(name: "text", data: ["text": .string(text)])
         case .reasoning(let text): Update(name: "reasoning", data: ["text": .string(text)])
         case .restarted: Update(name: "restarted", data: [:])
@@ -157,9 +155,31 @@ struct ConversationEndpoint: Sendable {
     }
 }
 
+extension ConversationEndpoint.Update {
+    fileprivate init(member: String, workflowID: String, _ update: Self) {
+        self.init(
+            name: "member",
+            data: [
+                "name": .string(member), "workflowId": .string(workflowID), "event": .string(update.name),
+                "data": update.data,
+            ])
+    }
+
+    init(failure error: OrchestraError) {
+        self.init(
+            name: "failure",
+            data: [
+                "message": .string(error.message), "nextStep": .string(error.nextStep),
+                "code": .string(error.code.rawValue), "cause": .string(error.causeCode?.rawValue),
+            ])
+    }
+}
+
 extension ChatMessage {
-    fileprivate var json: JSONValue {
+    var json: JSONValue {
         var members: [JSONValue.Member] = [("role", .string(role.rawValue)), ("content", .string(content))]
+        if let name { members.append(("name", .string(name))) }
+        if !citations.isEmpty { members.append(("citations", .array(citations.map(\.json)))) }
         if !reasoning.isEmpty { members.append(("reasoning", .string(reasoning))) }
         if !attachments.isEmpty { members.append(("attachments", .array(attachments.map(\.json)))) }
         if !toolCalls.isEmpty {
@@ -175,6 +195,15 @@ extension Attachment {
         var json: JSONValue = ["id": .string(blobID), "mediaType": .string(mediaType), "name": .string(name)]
         if case .url(let url) = source { json.set("url", .string(url)) }
         return json
+    }
+}
+
+extension Citation {
+    var json: JSONValue {
+        [
+            "marker": .string(marker), "source": .string(source), "line": line.map { .integer($0) } ?? .null,
+            "title": .string(title),
+        ]
     }
 }
 
@@ -194,7 +223,7 @@ extension ToolCall {
 }
 
 extension TokenUsage {
-    fileprivate var members: JSONValue {
+    var members: JSONValue {
         [
             "inputTokens": .integer(inputTokens), "outputTokens": .integer(outputTokens),
             "cachedInputTokens": .integer(cachedInputTokens), "cacheWriteTokens": .integer(cacheWriteTokens),

@@ -164,7 +164,7 @@ struct KafkaEndpoint: Sendable {
         guard letter.topic != Topics.state else { throw KafkaEndpoint.orderedRecordProblem(letter) }
         let origin = TopicPartition(topic: letter.topic, partition: letter.partition)
         let copy: ProducerRecord
-        if let original = try await self.record(at: letter.offset, of: origin) {
+        if letter.offset >= 0, let original = try await self.record(at: letter.offset, of: origin) {
             copy = ProducerRecord(
                 topic: origin.topic, partition: origin.partition, key: original.key, value: original.value,
                 headers: original.headers)
@@ -174,8 +174,7 @@ struct KafkaEndpoint: Sendable {
         } else {
             throw Problem(
                 .gone, "gone",
-                "The record at offset \(letter.offset) of \(origin) has been deleted, "
-                    + "and the dead letter has only a truncated copy.",
+                "The record is no longer in \(origin), and the dead letter has only a truncated copy.",
                 nextStep: "Repeat the operation that produced the record.")
         }
         if letter.topic == Topics.commands {

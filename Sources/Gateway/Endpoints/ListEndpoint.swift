@@ -12,18 +12,11 @@ struct ListEndpoint: Sendable {
     /// Handles `GET /v1/workflows`.
     func workflows(_ request: Request, _ context: Routes.Context) async throws -> Response {
         let parameters = try QueryParameters(
-            request.uri.query, known: ["workflow", "status", "since", "limit", "after"])
-        var since: Timestamp?
-        if let text = parameters["since"] {
-            guard let instant = Timestamp(rfc3339: text) else {
-                throw Problem(
-                    .badRequest, "invalidArgument", "since=\(text) is not a timestamp such as 2027-01-04T08:00:00Z.")
-            }
-            since = instant
-        }
+            request.uri.query, known: WorkflowFilter.parameterNames + ["limit", "after"])
+        let filter = try WorkflowFilter { parameters[$0] }
         let list = try await bodies.admit(context) {
             try await cluster(for: context).workflows(
-                named: parameters["workflow"], statuses(parameters["status"]), since: since,
+                matching: filter,
                 limit: parameters.number("limit", in: 1...1_000, default: 50),
                 after: parameters.cursor,
                 timeout: limits.callTimeout * 2)
@@ -69,20 +62,6 @@ struct ListEndpoint: Sendable {
     private static func summary(of workflow: WorkflowSnapshot) -> JSONValue {
         guard case .object(let members) = workflow.json else { return .null }
         return .object(members.filter { $0.name != "result" })
-    }
-
-    private func statuses(_ text: String?) throws(Problem) -> Set<WorkflowSnapshot.Status> {
-        var statuses: Set<WorkflowSnapshot.Status> = []
-        for name in (text ?? "").split(separator: ",") {
-            guard let status = WorkflowSnapshot.Status(rawValue: String(name)) else {
-                throw Problem(
-                    .badRequest, "invalidArgument", "\"\(name)\" is not a workflow status.",
-                    nextStep: "Use one of: "
-                        + WorkflowSnapshot.Status.allCases.map(\.rawValue).joined(separator: ", ") + ".")
-            }
-            statuses.insert(status)
-        }
-        return statuses
     }
 
     /// Handles `GET /v1/approvals`.

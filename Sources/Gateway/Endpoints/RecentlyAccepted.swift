@@ -29,6 +29,9 @@ final class RecentlyAccepted: Sendable {
         }
     }
 
+    /// Keeps a deleted workflow from being reported as accepted.
+    func forget(_ workflowID: String) { state.withLock { $0.positions[workflowID] = nil } }
+
     func position(of workflowID: String) -> GrainCallRequest.Position? {
         state.withLock { $0.positions[workflowID] }
     }

@@ -152,7 +152,8 @@ package final class KafkaStartEventSink: StartEventSink {
     private func checkOwner() async throws {
         while true {
             do {
-                return try await ClusterMark.check(configuration.kafka, logger: logger)
+                try await ClusterMark.check(configuration.kafka, logger: logger)
+                return
             } catch let error as EventLogError {
                 state.withLock { $0.apply(.unreachable("the broker cannot be reached: \(error.message)")) }
             }

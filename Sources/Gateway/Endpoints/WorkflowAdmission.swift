@@ -129,7 +129,7 @@ struct WorkflowAdmission: Sendable {
         }
     }
 
-    private func agent(named name: String) throws(OrchestraError) -> Agent {
+    func agent(named name: String) throws(OrchestraError) -> Agent {
         guard let agent = agents.first(where: { $0.name == name }) else {
             throw OrchestraError(
                 .notFound, "No agent with instructions is named \"\(name.prefix(100))\".",

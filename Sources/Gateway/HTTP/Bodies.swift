@@ -68,7 +68,8 @@ struct RequestBodies: Sendable {
         try await receive(request, context, upTo: limits.maximumBlobSize ?? limits.maximumBodySize, use)
     }
 
-    private func receive<Result>(
+    /// Reads a body of any content type, up to a limit in bytes.
+    func receive<Result>(
         _ request: Request, _ context: Routes.Context, upTo limit: Int, _ use: (ByteBuffer) async throws -> Result
     ) async throws -> Result {
         let announced = request.headers[.contentLength].flatMap { Int($0) } ?? 0

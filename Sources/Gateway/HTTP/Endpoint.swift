@@ -3,7 +3,7 @@ import OrchestraCore
 
 /// The metadata of an endpoint, which is used for metrics, authorization and the OpenAPI document.
 struct Endpoint: Sendable {
-    /// A query parameter or a header.
+    /// A query parameter or a header. A parameter with the name of a path parameter describes that one instead.
     struct Parameter: Sendable {
         var name: String
         var help: String
@@ -32,6 +32,13 @@ struct Endpoint: Sendable {
                     "type": "integer", "minimum": .integer(range.lowerBound), "maximum": .integer(range.upperBound),
                     "default": .integer(standard),
                 ])
+        }
+
+        /// Returns the `wait` parameter of a long poll.
+        static func wait(for event: String) -> Parameter {
+            .text(
+                "wait", "How long to wait for \(event), such as 30s or 500ms. The maximum is 60s.",
+                pattern: "^([0-9]|[1-5][0-9]|60)s?$|^[0-9]{1,4}ms$")
         }
 
         static let idempotencyKey = Parameter(

@@ -171,7 +171,7 @@ extension Response {
 
 /// A reservation against a port's stream limit. It is released in `deinit`, because a response may be dropped before
 /// its body is written.
-private final class StreamSlot: Sendable {
+final class StreamSlot: Sendable {
     /// Each multiple of this input size counts as one more stream, which bounds the total memory of all streams.
     private static let bytesPerSlot = 256 << 10
 

@@ -48,12 +48,13 @@ extension Endpoint {
     ///   - isOpen: Whether credentials are optional.
     fileprivate func operation(in names: [String], isOpen: Bool) -> JSONValue {
         var parameters: [JSONValue] = names.map { name in
-            [
+            let schema = self.parameters.first { $0.name == name && !$0.isHeader }?.schema
+            return [
                 "name": .string(name), "in": "path", "required": true,
-                "schema": ["type": "string", "minLength": 1, "maxLength": 200],
+                "schema": schema ?? ["type": "string", "minLength": 1, "maxLength": 200],
             ]
         }
-        parameters += self.parameters.map { parameter in
+        parameters += self.parameters.filter { $0.isHeader || !names.contains($0.name) }.map { parameter in
             [
                 "name": .string(parameter.name), "in": parameter.isHeader ? "header" : "query",
                 "description": .string(parameter.help), "schema": parameter.schema,

@@ -108,7 +108,11 @@ enum WaitParameter {
     ///   - maximum: The longest allowed wait.
     /// - Throws: ``Problem`` 400 for an unknown parameter, or if `wait` is not between 0 and `maximum`.
     static func read(query: String?, maximum: Duration) throws(Problem) -> Duration? {
-        guard let value = try QueryParameters(query, known: ["wait"])["wait"] else { return nil }
+        try read(QueryParameters(query, known: ["wait"]), maximum: maximum)
+    }
+
+    static func read(_ parameters: QueryParameters, maximum: Duration) throws(Problem) -> Duration? {
+        guard let value = parameters["wait"] else { return nil }
         guard let wait = duration(value), wait <= maximum else {
             throw Problem(
                 .badRequest, "invalidArgument", "wait=\(value) is not a valid timeout.",
@@ -125,5 +129,30 @@ enum WaitParameter {
             let number = Int64(digits)
         else { return nil }
         return isMilliseconds ? .milliseconds(number) : .seconds(number)
+    }
+}
+
+extension Routes.Context {
+    /// Returns a percent-decoded parameter of the path.
+    ///
+    /// - Throws: ``Problem`` 400 if it is not valid UTF-8.
+    func pathParameter(_ name: String) throws(Problem) -> String {
+        guard let value = parameters.get(name)?.percentDecoded else {
+            throw Problem.invalid("The path parameter \"\(name)\" is malformed.", "Percent-encode it as UTF-8.")
+        }
+        return value
+    }
+}
+
+extension [String: JSONValue] {
+    /// Returns a Boolean member, or `nil` if the member is missing.
+    ///
+    /// - Throws: ``Problem`` 400 if the member is not a Boolean.
+    func boolean(_ name: String) throws(Problem) -> Bool? {
+        guard let value = self[name] else { return nil }
+        guard let boolean = value.boolValue else {
+            throw Problem.invalid("\"\(name)\" is not a Boolean.", "Use true or false, without quotes.")
+        }
+        return boolean
     }
 }

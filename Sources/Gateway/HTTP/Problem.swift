@@ -82,6 +82,11 @@ extension Problem {
     }
 }
 
+extension OrchestraError {
+    /// Creates the error for a problem, for callers that do not use HTTP.
+    init(_ problem: Problem) { self.init(Code(rawValue: problem.code), problem.detail, nextStep: problem.nextStep) }
+}
+
 extension Response {
     /// Returns a JSON response with the gateway's standard headers.
     static func json(

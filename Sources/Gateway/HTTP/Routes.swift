@@ -20,7 +20,7 @@ package struct Routes {
         fileprivate(set) var audit: AuditLog.Entry?
         /// Returns whether the caller's key was revoked after authentication. Long-running responses check it.
         fileprivate(set) var isRevoked: @Sendable () -> Bool = { false }
-        private let channel: any Channel
+        let channel: any Channel
 
         init(source: ApplicationRequestContextSource) {
             coreContext = CoreRequestContextStorage(source: source)
@@ -96,7 +96,7 @@ package struct Routes {
         }
     }
 
-    private mutating func add(
+    mutating func add(
         _ method: HTTPRequest.Method, _ path: RouterPath, _ endpoint: Endpoint, _ handler: @escaping Handler
     ) {
         router.on(path, method: method) { [access, audit] request, context in

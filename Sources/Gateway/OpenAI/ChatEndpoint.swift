@@ -219,7 +219,7 @@ struct AnswerText {
             persistedLength = text.utf8.count
             return ""
         // These events add no text. The web UI shows approval requests and delays.
-        case .reasoning, .calling, .delayed, .approvalRequested: return ""
+        case .reasoning, .calling, .delayed, .approvalRequested, .member: return ""
         case .restarted:
             guard text.utf8.count > persistedLength else { return "" }
             text = String(decoding: text.utf8.prefix(persistedLength), as: UTF8.self)

@@ -45,9 +45,16 @@ package struct GrainLimits: Sendable, Hashable {
     package var idleTime = Duration.seconds(15 * 60)
     /// The maximum number of asynchronous turns that a partition runs concurrently.
     package var maximumConcurrentTurns = 64
-    /// The maximum encoded state of all grains on a silo. Above this limit, the silo stops consuming input and rejects
-    /// commands until memory is freed.
-    package var maximumSiloStateBytes = 2 << 30
+    /// The maximum encoded state of all grains on a silo, standbys included. Above this limit, the silo stops consuming
+    /// input and rejects commands until state is deleted.
+    package var maximumSiloStateBytes = 64 << 30
+    /// The size of the grains that a silo with local stores keeps in memory.
+    package var cacheBytes = 96 << 20
+    /// The maximum size of the state that cannot be evicted, such as recorded replies and changes that a full disk has
+    /// refused. Above this limit, the silo behaves as it does above ``maximumSiloStateBytes``.
+    package var maximumMemoryBytes: Int { cacheBytes + (1 << 30) }
+    /// The longest time for which a committed change waits before it is written to the local store.
+    package var flushInterval = Duration.seconds(5)
     package var quotas = TenantQuotas()
     /// The external topics that turns may publish to, or `nil` in a test cluster, which allows all topics.
     package var externalTopics: Set<String>?

@@ -27,17 +27,22 @@ package struct GrainSearch: Sendable, Equatable, Codable {
     package var since: Timestamp?
     /// The tenant to match, or `nil` for all tenants.
     package var tenant: Tenant?
-    /// The owner id that a workflow must have, or `nil` for any owner.
-    package var owner: String?
+    /// The time before which a grain must have been listed, or `nil` for no limit.
+    package var until: Timestamp?
+    /// The owner ids to match. An empty array matches any owner.
+    package var owners: [String] = []
+    /// The search attributes that a grain must all have.
+    package var attributes: [String: String] = [:]
     /// The pagination cursor. Results start after this position.
     package var after: Place?
     package var limit: Int
     /// Whether the receiving silo forwards the search to all other silos.
     package var isEverywhere = true
-    /// The name of the query to run on each match. The query must have no properties.
-    package var query: String
+    /// The name of the query to run on each match. The query must have no properties. If it is `nil`, the
+    /// results have only keys.
+    package var query: String?
 
-    package init(_ type: GrainType, query: String, limit: Int) {
+    package init(_ type: GrainType, query: String?, limit: Int) {
         (self.type, self.query, self.limit) = (type.name, query, limit)
     }
 
@@ -64,6 +69,8 @@ package struct FoundGrains: Sendable, Equatable, Codable {
     package var partitions: Set<Int32> = []
     /// Whether all partitions were searched. A partition is briefly unavailable while it moves between silos.
     package var isComplete = false
+    /// Whether a silo that was searched is full, and therefore runs no workflows.
+    package var hasFullSilo: Bool?
     /// The last position of a result that was cut short by ``maximumBytes``. Later grains may be missing.
     package var cutAfter: GrainSearch.Place?
 
@@ -79,6 +86,7 @@ package struct FoundGrains: Sendable, Equatable, Codable {
         grains.sort { wanted.isOrdered($0.place, $1.place) }
         grains.removeLast(max(grains.count - wanted.limit, 0))
         partitions.formUnion(other.partitions)
+        hasFullSilo = hasFullSilo ?? other.hasFullSilo
         cutAfter = [cutAfter, other.cutAfter].compactMap(\.self).min(by: wanted.isOrdered)
         var bytes = 0
         for (index, grain) in grains.enumerated() {

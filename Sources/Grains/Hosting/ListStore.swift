@@ -26,7 +26,7 @@ package struct ListStore: Sendable {
 
         var end: Int { first + elements.count }
         /// The approximate memory usage, in bytes.
-        var footprint: Int { elements.reduce(96) { $0 + $1.count + 72 } }
+        var footprint: Int { ListStore.footprint(of: elements) }
     }
 
     /// The default size limit of one read, in bytes.
@@ -39,6 +39,16 @@ package struct ListStore: Sendable {
     package private(set) var usage = TenantUsage()
 
     package init() {}
+
+    /// Returns the approximate memory usage of a page, in bytes.
+    package static func footprint(of elements: [Bytes]) -> Int { elements.reduce(96) { $0 + $1.count + 72 } }
+
+    /// Removes all pages of a list.
+    package mutating func remove(_ list: ListID) {
+        let size = pages.removeValue(forKey: list)?.reduce(0) { $0 + $1.footprint } ?? 0
+        bytes -= size
+        usage.add(-size, forKey: list.grain.key)
+    }
 
     package var lists: some Collection<ListID> { pages.keys }
 

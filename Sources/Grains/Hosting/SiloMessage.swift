@@ -19,12 +19,15 @@ package enum SiloMessage: Sendable, Equatable {
     case search(GrainSearch)
     /// Asks the silo to hand off all its partitions and accept no new ones. The silo keeps running.
     case drain(silo: String)
+    /// Asks silos to start no batches for a time, so that a backup can find a consistent cut.
+    case pause(PauseRequest)
 
     package static let grainType: GrainType = "orchestra.silo"
     package static let releaseMethod = "Release"
     private static let describeMethod = "DescribePartitions"
     package static let drainMethod = "Drain"
     private static let searchMethod = "List"
+    package static let pauseMethod = "Pause"
 
     /// Decodes a message. Throws `unimplemented` for an unknown method and `invalidArgument` for an invalid payload.
     package init(_ request: GrainCallRequest) throws(OrchestraError) {
@@ -35,6 +38,7 @@ package enum SiloMessage: Sendable, Equatable {
         case SiloMessage.searchMethod: self = .search(try MessageCoding.decode(GrainSearch.self, from: request.payload))
         case SiloMessage.drainMethod:
             self = .drain(silo: try MessageCoding.decode(String.self, from: request.payload))
+        case SiloMessage.pauseMethod: self = .pause(try MessageCoding.decode(PauseRequest.self, from: request.payload))
         default:
             throw OrchestraError(.unimplemented, "The silo does not support the message \"\(request.method)\".")
         }
@@ -46,12 +50,23 @@ package enum SiloMessage: Sendable, Equatable {
             case .release(let request): (SiloMessage.releaseMethod, try MessageCoding.encode(request))
             case .describePartitions: (SiloMessage.describeMethod, [])
             case .search(let wanted): (SiloMessage.searchMethod, try MessageCoding.encode(wanted))
+            case .pause(let request): (SiloMessage.pauseMethod, try MessageCoding.encode(request))
             case .drain(let silo): (SiloMessage.drainMethod, try MessageCoding.encode(silo))
             }
         return GrainCallRequest(
             requestID: "silo", grain: try GrainID(type: SiloMessage.grainType, key: "any"), kind: .query,
             method: method, payload: payload, timeLeft: timeLeft)
     }
+}
+
+/// A request to delay batches. Commands wait in the meantime, and queries are still answered.
+package struct PauseRequest: Sendable, Equatable, Codable {
+    /// The length of the pause, which silos limit to 3,000. The value 0 ends a pause.
+    package var milliseconds: Int
+    /// Whether the receiving silo forwards the request to all other silos.
+    package var isEverywhere = true
+
+    package init(milliseconds: Int) { self.milliseconds = milliseconds }
 }
 
 /// A request from a partition's assigned owner that the current owner finish its work and release the partition.

@@ -8,8 +8,8 @@ import Tracing
 /// Most names follow OpenTelemetry's conventions for generative AI. They are all defined here, because those
 /// conventions are not stable yet.
 ///
-/// The spans are `chat {model}`, `execute_tool {tool}` and `invoke_agent {name}`. Each `chat` span also produces a
-/// debug log message. The text of prompts and responses is never recorded.
+/// The spans are `chat {model}`, `embeddings {model}`, `execute_tool {tool}` and `invoke_agent {name}`. Each `chat`
+/// span also produces a debug log message. The text of prompts and responses is never recorded.
 package enum AgentTelemetry {
     package enum Name {
         package static let operation = "gen_ai.operation.name"
@@ -32,20 +32,22 @@ package enum AgentTelemetry {
     }
 
     /// One request to a model.
-    struct ChatOperation {
+    struct ModelOperation {
+        /// The kind of request: `chat` or `embeddings`.
+        var name = "chat"
         var provider: String
         var requestModel: String
 
-        var spanName: String { "chat \(requestModel)" }
+        var spanName: String { "\(name) \(requestModel)" }
 
         private var dimensions: [(String, String)] {
-            [(Name.operation, "chat"), (Name.provider, provider), (Name.requestModel, requestModel)]
+            [(Name.operation, name), (Name.provider, provider), (Name.requestModel, requestModel)]
         }
 
-        func record(_ response: ChatResponse, duration: Duration) {
-            Timer(label: Name.operationDuration, dimensions: dimensions + [(Name.responseModel, response.model)])
+        func record(model: String, _ usage: TokenUsage?, duration: Duration) {
+            Timer(label: Name.operationDuration, dimensions: dimensions + [(Name.responseModel, model)])
                 .record(duration: duration)
-            guard let usage = response.usage else { return }
+            guard let usage else { return }
             for (type, count) in [("input", usage.inputTokens), ("output", usage.outputTokens)] {
                 Recorder(label: Name.tokenUsage, dimensions: dimensions + [(Name.tokenType, type)]).record(count)
             }
@@ -56,12 +58,12 @@ package enum AgentTelemetry {
                 .record(duration: duration)
         }
 
-        func describe(_ response: ChatResponse, in span: any Tracing.Span) {
+        func describe(model: String, _ usage: TokenUsage?, in span: any Tracing.Span) {
             guard span.isRecording else { return }
             span.updateAttributes { attributes in
                 for (name, value) in dimensions { attributes[name] = value }
-                attributes[Name.responseModel] = response.model
-                if let usage = response.usage {
+                attributes[Name.responseModel] = model
+                if let usage {
                     attributes[Name.inputTokens] = usage.inputTokens
                     attributes[Name.outputTokens] = usage.outputTokens
                 }

@@ -50,6 +50,8 @@ final class BrokerCore {
     var appendedBytesInRound = 0
     /// Whether the previous maintenance round found a high write volume.
     var wasBusy = false
+    /// The time at which the write-ahead log was last emptied, in milliseconds since the epoch.
+    var logTruncatedAt: Int64 = 0
     private let clock = BrokerClock()
 
     /// Creates the broker from its stored state.

@@ -37,7 +37,7 @@ extension BrokerCore {
             brokers: [broker(context)], clusterID: clusterID, controllerID: Self.nodeID)
         // Version 0 cannot encode null, so it uses an empty list to request all topics.
         if let requested = request.topics, !(context.version == 0 && requested.isEmpty) {
-            let mayCreate = configuration.autoCreatesTopics && request.allowsAutoTopicCreation
+            let mayCreate = request.allowsAutoTopicCreation
             response.topics = requested.removingDuplicates.map { describe($0, mayCreate: mayCreate) }
         } else {
             response.topics = catalog.byName.values.sorted { $0.name < $1.name }.map(describe)
@@ -54,7 +54,7 @@ extension BrokerCore {
         }
         if let topic = catalog.byName[name] { return describe(topic) }
         guard TopicName.isValid(name) else { return MetadataTopicResult(error: .invalidTopic, name: name) }
-        if mayCreate {
+        if mayCreate, configuration.autoCreatedTopics.contains(name) {
             let topic = CreatableTopic(name: name, partitionCount: -1, replicationFactor: -1)
             if case .success(let plan) = plan(topic) { return describe(create(plan)) }
         }

@@ -72,7 +72,7 @@ extension BrokerCore {
     private func brokerConfigs(keys: [String]?) -> [DescribedConfig] {
         let requested = keys.map(Set.init)
         let values: [(String, String, Int8)] = [
-            ("auto.create.topics.enable", "\(configuration.autoCreatesTopics)", 1),
+            ("auto.create.topics.enable", "false", 1),
             ("broker.id", "\(Self.nodeID)", 3),
             ("default.replication.factor", "1", 3),
             ("num.partitions", "\(configuration.defaultPartitionCount)", 3),

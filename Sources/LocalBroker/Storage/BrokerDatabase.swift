@@ -94,6 +94,8 @@ struct BrokerDatabase: Sendable {
             // the log only once.
             try database.execute(sql: "PRAGMA cache_size = \(database.configuration.readonly ? -1000 : -8000)")
             try database.execute(sql: "PRAGMA temp_store = MEMORY")
+            // Deleted records must not remain in free pages.
+            try database.execute(sql: "PRAGMA secure_delete = ON")
         }
         return configuration
     }

@@ -9,6 +9,8 @@ struct MaintenancePlan: Sendable {
     var compactions: [CompactionRound] = []
     /// Whether a burst of writes has just ended.
     var didBurstEnd = false
+    /// Whether to empty the write-ahead log, which still has copies of deleted records.
+    var truncatesLog = false
 }
 
 // Maintenance removes old data. The event loop periodically selects the logs that need checking. This type then scans
@@ -51,6 +53,10 @@ struct Maintenance: Sendable {
             eventLoop.execute { [core] in core.value.finish(compaction, outcome) { durable.succeed() } }
             try await wait(for: durable)
             try await CompactionRound.delete(rows: Array(outcome.retiredMarkers.values), in: pool)
+        }
+        if plan.truncatesLog {
+            _ = try await pool.writeWithoutTransaction { try $0.checkpoint(.truncate) }
+            eventLoop.execute { [core] in core.value.logTruncatedAt = Timestamp.now.millisecondsSinceEpoch }
         }
         // A burst of writes leaves SQLite's page caches full, so release that memory.
         if plan.didBurstEnd { pool.releaseMemory() }
@@ -122,6 +128,8 @@ extension BrokerCore {
                 plan.compactions += compaction(log, topic.configuration, recordTime)
             }
         }
+        let lag = catalog.byName.values.map(\.configuration.maximumCompactionLagMilliseconds).min() ?? .max
+        plan.truncatesLog = recordTime - logTruncatedAt >= lag / 2
         return plan
     }
 
@@ -168,16 +176,19 @@ extension BrokerCore {
     private func compaction(
         _ log: PartitionLog, _ configuration: TopicConfiguration, _ now: Int64
     ) -> [CompactionRound] {
+        // Half of `max.compaction.lag.ms` remains for the records that `min.compaction.lag.ms` holds back.
+        let isOverdue = now - log.forcedCompactionAt >= configuration.maximumCompactionLagMilliseconds / 2
         guard configuration.isCompacted, log.lastStableOffset > log.compactedOffset || log.nextDeleteHorizon != nil,
-            isCompactionDue(log, configuration, now)
+            isOverdue || isCompactionDue(log, configuration, now)
         else { return [] }
+        if isOverdue { log.forcedCompactionAt = now }
         return [
             CompactionRound(
                 partitionID: log.id, logStartOffset: log.logStartOffset, compactedOffset: log.compactedOffset,
                 upperBound: log.lastStableOffset,
                 newestTimestamp: configuration.minimumCompactionLagMilliseconds == 0
                     ? .max : now - min(now, configuration.minimumCompactionLagMilliseconds),
-                minimumCleanableRatio: configuration.minimumCleanableRatio,
+                minimumCleanableRatio: isOverdue ? 0 : configuration.minimumCleanableRatio,
                 deleteRetention: configuration.deleteRetentionMilliseconds,
                 aborted: log.ledger.abortedTransactions(fetchOffset: 0, upperBound: log.lastStableOffset), now: now,
                 appendedBytes: log.appendedBytes)

@@ -47,6 +47,8 @@ final class PartitionLog {
     /// The earliest time at which maintenance needs to check retention again, in milliseconds since 1970.
     var nextRetentionCheck: Int64 = 0
     var nextCompactionCheck: Int64 = 0
+    /// The time of the last compaction that ignored the dirty ratio, in milliseconds since the epoch.
+    var forcedCompactionAt: Int64 = 0
     /// The earliest time at which a tombstone can be deleted, or `nil` if no deletion is pending.
     var nextDeleteHorizon: Int64? = 0
 

@@ -85,6 +85,7 @@ struct TopicConfiguration: Sendable {
     private(set) var retentionBytes: Int64 = -1
     private(set) var deleteRetentionMilliseconds: Int64 = 0
     private(set) var minimumCompactionLagMilliseconds: Int64 = 0
+    private(set) var maximumCompactionLagMilliseconds = Int64.max
     private(set) var minimumCleanableRatio = 0.5
 
     struct InvalidValue: Error {
@@ -107,6 +108,7 @@ struct TopicConfiguration: Sendable {
         retentionBytes = integer("retention.bytes")
         deleteRetentionMilliseconds = integer("delete.retention.ms")
         minimumCompactionLagMilliseconds = integer("min.compaction.lag.ms")
+        maximumCompactionLagMilliseconds = integer("max.compaction.lag.ms")
         minimumCleanableRatio = Double(value("min.cleanable.dirty.ratio")) ?? 0.5
     }
 

@@ -30,6 +30,8 @@ public struct ChatMessage: Codable, Sendable, Hashable {
     public var toolCalls: [ToolCall]
     /// For a tool message, the id of the call whose result it contains.
     public var toolCallID: String?
+    /// For an assistant message, the passages that its text cites. For a tool message, the passages that it offers.
+    public var citations: [Citation] = []
     /// Data that the provider of an assistant message requires in later requests, such as signed reasoning.
     public var providerData: ProviderData?
 
@@ -86,7 +88,7 @@ public struct ChatMessage: Codable, Sendable, Hashable {
     }
 
     private enum CodingKeys: CodingKey {
-        case role, content, name, toolCalls, toolCallID, providerData
+        case role, content, name, toolCalls, toolCallID, citations, providerData
     }
 
     /// Decodes a message. Only `role` and `content` are required. `content` is a string or a list of parts.
@@ -98,6 +100,7 @@ public struct ChatMessage: Codable, Sendable, Hashable {
             name: try container.decodeIfPresent(String.self, forKey: .name),
             toolCalls: try container.decodeIfPresent([ToolCall].self, forKey: .toolCalls) ?? [],
             toolCallID: try container.decodeIfPresent(String.self, forKey: .toolCallID))
+        citations = try container.decodeIfPresent([Citation].self, forKey: .citations) ?? []
         providerData = try container.decodeIfPresent(ProviderData.self, forKey: .providerData)
     }
 
@@ -108,6 +111,7 @@ public struct ChatMessage: Codable, Sendable, Hashable {
         try container.encodeIfPresent(name, forKey: .name)
         try container.encode(toolCalls, forKey: .toolCalls)
         try container.encodeIfPresent(toolCallID, forKey: .toolCallID)
+        if !citations.isEmpty { try container.encode(citations, forKey: .citations) }
         try container.encodeIfPresent(providerData, forKey: .providerData)
     }
 

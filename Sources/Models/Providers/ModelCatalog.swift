@@ -20,7 +20,7 @@ package final class ModelCatalog: Sendable {
 
     /// The model for requests that do not name one.
     package let defaultModel: any ChatCompletion
-    /// The names of the models in the configuration, sorted.
+    /// The names of the chat models in the configuration, sorted.
     package let names: [String]
     private let reason: String
     private let environment: [String: String]
@@ -32,18 +32,21 @@ package final class ModelCatalog: Sendable {
     /// - Parameters:
     ///   - settings: The settings `model.NAME.FIELD`, keyed by `NAME.FIELD`.
     ///   - selected: The `agent.model` setting. The value `local` selects ``ExtractiveSummaryModel``.
+    ///   - embedding: The `agent.embedding.model` setting. That model is never the default chat model.
     ///   - own: The application's own model, which takes precedence as the default model.
     ///   - environment: The process's environment. An empty value counts as unset.
     ///   - http: The client that sends the requests.
     /// - Throws: ``ModelError`` with `badConfiguration` if a setting is missing or invalid.
     package init(
-        settings: [String: String] = [:], selected: String? = nil, own: (any ChatCompletion)? = nil,
+        settings: [String: String] = [:], selected: String? = nil, embedding: String? = nil,
+        own: (any ChatCompletion)? = nil,
         environment: [String: String], http: HTTPClient
     ) throws(ModelError) {
         let environment = environment.mapValues { $0.trimmingWhiteSpace() }.filter { !$0.value.isEmpty }
         var clients: [String: ModelClient] = [:]
-        names = Set(settings.keys.map { String($0.prefix { $0 != "." }) }).sorted()
-        for name in names {
+        let configured = Set(settings.keys.map { String($0.prefix { $0 != "." }) }).sorted()
+        names = configured.filter { $0 != embedding }
+        for name in configured {
             let fields = ModelSettings(name: name) { settings["\(name).\($0)"] }
             clients[name] = ModelCatalog.client(try fields.configuration(environment), http)
         }
@@ -72,6 +75,17 @@ package final class ModelCatalog: Sendable {
         guard let client = try ModelCatalog.shorthand(reference, environment, http) else { return nil }
         clients.withLock { $0[reference] = client }
         return client
+    }
+
+    /// Returns the embedding model that a reference names.
+    ///
+    /// - Throws: ``ModelError`` with `badConfiguration` if the model has no server.
+    package func embeddingModel(_ reference: String) throws(ModelError) -> ModelClient {
+        if let client = try client(for: reference) { return client }
+        guard let server = defaultModel as? ModelClient else { throw ModelCatalog.noServer(for: reference, names) }
+        var configuration = server.configuration
+        (configuration.model, configuration.options) = (reference, [:])
+        return ModelClient(configuration, http: http)
     }
 
     /// Checks that a reference names a model that this worker can reach.

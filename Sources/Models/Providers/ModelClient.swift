@@ -14,7 +14,7 @@ import Synchronization
 /// Before each request, the client normalizes the messages for the provider. It retries transient failures with
 /// exponential backoff, or after the delay that the server requests. A stream is retried only until its first chunk has
 /// been delivered. If the server rejects an optional parameter, the client sends the request again without it.
-public final class ModelClient: ChatCompletion {
+public final class ModelClient: ChatCompletion, EmbeddingModel {
     /// The connection settings of a model.
     public struct Configuration: Sendable {
         /// The provider's API and quirks.
@@ -95,6 +95,39 @@ public final class ModelClient: ChatCompletion {
         try await send(request, receive: receive)
     }
 
+    /// Sends a batch of texts to the `/embeddings` endpoint, with the model from the configuration.
+    ///
+    /// - Throws: ``ModelError`` if the failure is permanent or the retries are exhausted. The code is
+    ///   `badConfiguration` for Anthropic's API, which has no embeddings.
+    public func embed(_ request: EmbeddingRequest) async throws(ModelError) -> Embeddings {
+        guard configuration.provider.api != .messages else {
+            throw ModelError(
+                .badConfiguration, "The provider \(providerName) has no embeddings.",
+                nextStep: "Set agent.embedding.model to a model of an OpenAI-compatible server.")
+        }
+        var members = configuration.options
+        members["model"] = .string(configuration.model)
+        members["input"] = .array(request.texts.map(JSONValue.string))
+        members["encoding_format"] = "float"
+        var policy = configuration.retryPolicy
+        if request.isSentOnce { policy.maximumAttempts = 1 }
+        var attempts = Attempts(policy, request.timeLeft)
+        while true {
+            let failure: ModelError
+            do {
+                var httpRequest = httpRequest(
+                    .object(members), to: "/embeddings", configuration.provider, isStreamed: false, attempts.timeLeft)
+                httpRequest.needsNewConnection = request.isSentOnce
+                return try Embeddings(response: await ResponseReader.document(of: httpRequest, http))
+            } catch let error as ServerError {
+                failure = error.modelError
+            } catch {
+                failure = (error as? HTTPError).map(ModelError.init) ?? .wrapping(error, in: "Reading the response")
+            }
+            try await attempts.wait(after: failure)
+        }
+    }
+
     private func profile(of model: String) -> ProviderProfile {
         learned.withLock { $0[model] } ?? configuration.provider
     }
@@ -125,7 +158,8 @@ public final class ModelClient: ChatCompletion {
             )
             let failure: ModelError
             do {
-                var httpRequest = httpRequest(sent, profile, isStreamed: receive != nil, attempts.timeLeft)
+                var httpRequest = httpRequest(
+                    sent, to: profile.api.format.path, profile, isStreamed: receive != nil, attempts.timeLeft)
                 httpRequest.needsNewConnection = request.isSentOnce
                 let response = try await reader.read(httpRequest, http).checked(requestedModel: model)
                 if !reader.hasDelivered { try await reader.deliver(response.message.chunks) }
@@ -179,7 +213,7 @@ public final class ModelClient: ChatCompletion {
     }
 
     private func httpRequest(
-        _ body: JSONValue, _ profile: ProviderProfile, isStreamed: Bool, _ timeLeft: Duration?
+        _ body: JSONValue, to path: String, _ profile: ProviderProfile, isStreamed: Bool, _ timeLeft: Duration?
     ) -> HTTPRequest {
         var headers = [
             "Content-Type": "application/json", "Accept": isStreamed ? "text/event-stream" : "application/json",
@@ -191,7 +225,6 @@ public final class ModelClient: ChatCompletion {
         headers.merge(configuration.headers) { _, own in own }
         // Azure's older URLs end with a query, such as `?api-version=2024-10-21`.
         let base = String(configuration.url.prefix { $0 != "?" })
-        let path = profile.api.format.path
         let repeatsVersion = base.withoutTrailingSlashes.hasSuffix("/v1") && path.hasPrefix("/v1/")
         return HTTPRequest(
             method: "POST",

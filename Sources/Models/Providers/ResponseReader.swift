@@ -47,6 +47,15 @@ final class ResponseReader: Sendable {
         }
     }
 
+    /// Sends a request whose response is one JSON document, within the request's own timeout.
+    ///
+    /// - Throws: ``ServerError``, `HTTPError` or ``ModelError``.
+    static func document(of request: HTTPRequest, _ http: HTTPClient) async throws -> JSONValue {
+        let response = try await http.send(request)
+        guard response.status == 200 else { throw ServerError(response.head, body: response.body) }
+        return try parse(response.body, name: "The response")
+    }
+
     /// Waits until a timeout expires, and returns its error.
     private func timeout() async throws -> ModelError {
         while true {

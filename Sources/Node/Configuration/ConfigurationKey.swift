@@ -189,7 +189,7 @@ extension ConfigurationKey where Value == [String] {
 
 extension ConfigurationKey where Value == Duration {
     static func duration(
-        _ name: String, in range: ClosedRange<Duration>, default defaultText: String, usedBy: [String], help: String
+        _ name: String, in range: ClosedRange<Duration>, default defaultText: String?, usedBy: [String], help: String
     ) -> Self {
         make(
             name, default: defaultText,

@@ -134,9 +134,14 @@ package struct ConfigurationKeys: Sendable {
         help: "The number of partitions in the cluster's topics. It cannot change after the topics are created. A silo "
             + "that finds a different count exits with an error.")
     let siloStateBytes = ConfigurationKey<Int>.integer(
-        "silo.state.limit.bytes", in: (1 << 20)...(1 << 40), default: 2 << 30, usedBy: ["up", "silo"],
-        help: "The maximum size of the grain state on one silo, in bytes. Above this limit, the silo accepts no new "
-            + "work until its state shrinks.")
+        "silo.state.limit.bytes", in: (1 << 20)...(1 << 40), default: 96 << 20, usedBy: ["up", "silo"],
+        help: "The size of a silo's cache of grains in memory, in bytes. The other grains are on its disk, in data.dir."
+    )
+    let siloDiskBytes = ConfigurationKey<Int>.integer(
+        "silo.disk.limit.bytes", in: (1 << 20)...(1 << 50), default: 64 << 30, usedBy: ["up", "silo"],
+        help:
+            "The maximum size of the grain state on one silo, standbys included, in bytes. Above this limit, the silo "
+            + "accepts no new work until its state shrinks.")
     let siloRestoreRate = ConfigurationKey<Int>.integer(
         "silo.restore.rate.bytes", in: 0...(1 << 40), default: 128 << 20, usedBy: ["up", "silo"],
         help: "The maximum rate, in bytes per second, at which a silo reads changelogs when it takes over a partition "
@@ -156,6 +161,15 @@ package struct ConfigurationKeys: Sendable {
     let workflowRetention = ConfigurationKey<Duration>.duration(
         "silo.workflow.retention", in: .seconds(1)...(.seconds(366 * 86_400)), default: "7d", usedBy: ["up", "silo"],
         help: "How long a finished workflow remains available for queries.")
+    let conversationRetention = ConfigurationKey<Duration>.duration(
+        "silo.conversation.retention", in: .seconds(1)...(.seconds(3_660 * 86_400)), default: nil,
+        usedBy: ["up", "silo"],
+        help: "How long a conversation is kept after its last answer. By default, it is kept until it is deleted.")
+    package let purgeTime = ConfigurationKey<Duration>.duration(
+        "data.purge.time", in: .seconds(300)...(.seconds(366 * 86_400)), default: nil,
+        usedBy: ["up", "silo", "restore"],
+        help: "The time within which deleted data leaves the topics, local stores and blobs. It applies to topics when "
+            + "they are created, and the default is 90d. Unprocessed work must not wait for more than a third of it.")
     let siloServiceUser = ConfigurationKey<String>.text(
         "silo.service.user", default: "kafka", usedBy: ["up", "silo", "agent"],
         help: "The user name under which work runs when a record in a Kafka topic starts it.")
@@ -165,11 +179,11 @@ package struct ConfigurationKeys: Sendable {
     let tenantBytes = ConfigurationKey<PerTenant>.perTenant(
         "quota.tenant.bytes", example: "500000000,acme=2000000000", usedBy: ["up", "silo"],
         help: "The maximum size of each tenant's state on one silo, in bytes. The default is a quarter of "
-            + "silo.state.limit.bytes.")
+            + "silo.disk.limit.bytes.")
     let tenantSchedules = ConfigurationKey<PerTenant>.perTenant(
         "quota.tenant.schedules", example: "100,acme=5000", usedBy: ["up", "silo"],
         help: "The number of active schedules that each tenant may have. The default is one for every 2 MiB of "
-            + "silo.state.limit.bytes, and at least 10.")
+            + "silo.disk.limit.bytes, and at least 10.")
     package let gatewayListen = ConfigurationKey<HostAndPort>.address(
         "gateway.listen", default: "127.0.0.1:8080", usedBy: ["up", "gateway"],
         help: "The address on which a gateway serves the HTTP API.")
@@ -236,6 +250,11 @@ package struct ConfigurationKeys: Sendable {
         help: "The model for agents that do not choose one, for example ollama:qwen3. The default is the model named "
             + "default, or else the one that the OPENAI_* or ANTHROPIC_* variables select, or else the only named "
             + "model. Without any of these, the built-in model \"local\" is used.")
+    let agentEmbeddingModel = ConfigurationKey<String>.text(
+        "agent.embedding.model", allowed: "a name from model.NAME.*, PROVIDER:MODEL, or a model's id",
+        usedBy: ["up", "agent"],
+        help: "The embedding model for memory and knowledge, for example ollama:nomic-embed-text. Without it, they are "
+            + "searched by keywords only.")
     let agentPrices = ConfigurationKey<[String]>.list(
         "agent.prices",
         allowed: "MODEL=INPUT/OUTPUT[/CACHE_READ[/CACHE_WRITE]] per million tokens, separated by commas",
@@ -256,6 +275,12 @@ package struct ConfigurationKeys: Sendable {
     package let agentPrompts = ConfigurationKey<String>.text(
         "agent.prompts", allowed: "a directory", usedBy: ["up", "agent"],
         help: "A directory of additional prompt functions, laid out as Plugin/Function/skprompt.txt.")
+
+    let webhookInternalHosts = ConfigurationKey<[String]>.list(
+        "webhooks.internal.hosts", allowed: "HOST or HOST:PORT, separated by commas",
+        usedBy: ["up", "agent", "gateway"],
+        help: "The hosts with a private or loopback address to which subscriptions may send webhooks. Every user can "
+            + "then send POST requests to them. By default, webhooks go only to public addresses.")
 
     // MARK: Blobs
 
@@ -344,7 +369,14 @@ package struct ConfigurationKeys: Sendable {
             return parts.count == 2 && mcpServers.isName(String(parts[0]))
                 && ModelSettings.fields.contains(String(parts[1]))
         }, allowed: "the values listed in docs/guides/models.md", isAllowed: { !$0.isEmpty })
-    package static let families = [kafkaProperties, mcpServers, models]
+    static let extensions = Family(
+        prefix: "extension.", separator: ".",
+        help: "The settings of gateway extensions, as extension.NAME.KEY. See docs/guides/discord.md for those of the "
+            + "built-in Discord extension.",
+        example: "extension.discord.agent=desk", usedBy: ["up", "gateway"],
+        isName: { $0.wholeMatch(of: /[a-z0-9]+(\.[a-z0-9]+)+/) != nil }, allowed: "text", isAllowed: { !$0.isEmpty })
+
+    package static let families = [kafkaProperties, mcpServers, models, extensions]
 
     /// Every key with a fixed name, in the order in which `orchestra config` prints them.
     package static let all = Mirror(reflecting: table).children.compactMap { $0.value as? any DescribedKey }.map(

@@ -129,7 +129,9 @@ extension ConfigurationLayer {
     fileprivate func text(
         of entry: Entry, as description: ConfigurationKeyDescription
     ) throws(ConfigurationProblem) -> String {
-        let isProperty = ConfigurationKeys.kafkaProperties.contains(description.name)
+        let isProperty = [ConfigurationKeys.kafkaProperties, ConfigurationKeys.extensions].contains {
+            $0.contains(description.name)
+        }
         if let fileType = entry.fileType, fileType != description.fileType.rawValue {
             // librdkafka expects strings, but users naturally write 10 or true in JSON.
             let isCount = ["quota.", "model."].contains(where: description.name.hasPrefix) && fileType == "integer"

@@ -1,5 +1,6 @@
 package import OrchestraCore
 import OrchestraTransport
+import OrchestraWorkflows
 import ServiceLifecycle
 
 #if LocalBroker
@@ -9,8 +10,11 @@ import ServiceLifecycle
 
 extension Node {
     /// Creates a node that runs the local Kafka-compatible broker, the local schema registry, or both.
-    package static func broker(_ context: NodeContext, runsKafka: Bool = true, runsRegistry: Bool = true) throws -> Node
-    {
+    ///
+    /// The broker creates an external topic of the application when a producer first writes to it.
+    package static func broker(
+        of application: Orchestra, _ context: NodeContext, runsKafka: Bool = true, runsRegistry: Bool = true
+    ) throws -> Node {
         #if LocalBroker
             let address = context.configuration[ConfigurationKeys.brokerListen]
             try context.directory.make(context.directory.brokerDirectory)
@@ -19,6 +23,7 @@ extension Node {
             configuration.syncsToDisk = context.configuration[ConfigurationKeys.brokerFsync] == "on"
             configuration.transactionalIDExpiration =
                 context.configuration[ConfigurationKeys.brokerTransactionalIDExpiration]
+            configuration.autoCreatedTopics = Set(application.topics.map(\.topic))
             let broker = try LocalBroker(configuration, logger: context.logger("broker"))
             var services: [any Service] = runsKafka ? [broker] : []
             var registry: LocalRegistry?

@@ -33,7 +33,7 @@ enum CallPermissions {
     private static func maySend(_ method: String, _ role: NodeRole) -> Bool {
         switch method {
         case SiloMessage.releaseMethod: role == .silo
-        case SiloMessage.drainMethod: role != .agent
+        case SiloMessage.drainMethod, SiloMessage.pauseMethod: role != .agent
         default: true
         }
     }

@@ -122,7 +122,7 @@ final class ClusterSilos: Service, SiloNetwork, GrainCallHandler {
     /// The grain types whose handlers belong to the runtime. The circuit breaker covers all others.
     private static let runtimeGrains = Set(
         [WorkflowGrain.type, SiloMessage.grainType, ScheduleRegistry.type, IsKeyActive.grainType]
-            + ConversationParts.grains.map { $0.type })
+            + Orchestra.runtimeGrains.map { $0.type })
 
     /// Calls a grain of the application, unless such calls have been crashing silos.
     private func handleWithBreaker(_ request: GrainCallRequest) async throws(OrchestraError) -> GrainCallReply {

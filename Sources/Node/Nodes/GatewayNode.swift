@@ -8,6 +8,7 @@ import OrchestraEventLog
 import OrchestraGateway
 import OrchestraGrains
 import OrchestraHTTPClient
+import OrchestraSessions
 import OrchestraSilo
 import OrchestraTLS
 import OrchestraTransport
@@ -50,10 +51,13 @@ extension Node {
             first, _ in first
         }
         // Do not expose the runtime's own grains. They hold payments, limits and other callers' conversations.
-        let own = Set([WorkflowGrain.type] + ConversationParts.grains.map { $0.type })
+        let own = Set([WorkflowGrain.type] + application.hiddenGrains.map { $0.type })
         configuration.grains = application.grainMethods.filter { !own.contains($0.key) }
         configuration.blobStore = context.configuration.makeBlobStore()
         let client = OrchestraClient(handler: silos, blobStore: configuration.blobStore)
+        configuration.extensions = application.gatewayExtensions
+        configuration.extensionSettings = context.configuration[ConfigurationKeys.extensions]
+        configuration.webhooks = context.configuration.webhookPolicy
         configuration.version = orchestraVersion
         if let supervisor = context.supervisor {
             configuration.killProcess = { name in supervisor.send(.kill(name)) }
@@ -90,6 +94,10 @@ extension Node {
 }
 
 extension ResolvedConfiguration {
+    var webhookPolicy: WebhookPolicy {
+        WebhookPolicy(internalHosts: optional(ConfigurationKeys.webhookInternalHosts) ?? [])
+    }
+
     /// Returns the gateway's TLS context, or `nil` if the gateway serves plain HTTP.
     fileprivate func gatewayTLS(_ logger: Logger) throws(OrchestraError) -> RenewedContexts<TLSContext>? {
         let files = [ConfigurationKeys.gatewayTLSCertificate, ConfigurationKeys.gatewayTLSKey].compactMap {

@@ -3,6 +3,7 @@ import Logging
 import OrchestraBlobStores
 import OrchestraCore
 package import OrchestraGrains
+import OrchestraSilo
 import OrchestraWorkflows
 import ServiceLifecycle
 
@@ -23,7 +24,11 @@ extension ResolvedConfiguration {
 
     func makeSiloBlobs() -> SiloBlobs {
         let quotas = optional(ConfigurationKeys.tenantBlobBytes) ?? PerTenant()
-        return SiloBlobs(gracePeriod: self[ConfigurationKeys.blobsGracePeriod]) {
+        return SiloBlobs(
+            gracePeriod: min(
+                self[ConfigurationKeys.blobsGracePeriod],
+                (optional(ConfigurationKeys.purgeTime) ?? Topics.defaultPurgeTime) / 6)
+        ) {
             quotas.byName[$0] ?? quotas.standard ?? 10 << 30
         }
     }

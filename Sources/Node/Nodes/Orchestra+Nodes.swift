@@ -63,7 +63,7 @@ extension Orchestra {
         if !hasRegistry { outer["registry.url"] = "http://\(registry)" }
         var nodes: [Node] = []
         if !hasKafka || !hasRegistry {
-            nodes.append(try .broker(context("broker"), runsKafka: !hasKafka, runsRegistry: !hasRegistry))
+            nodes.append(try .broker(of: self, context("broker"), runsKafka: !hasKafka, runsRegistry: !hasRegistry))
         }
         let main = try Node.silo(of: self, context("silo", outer))
         nodes.append(main)
@@ -79,6 +79,16 @@ extension Orchestra {
                 for node in nodes { addresses.merge(try await node.ready()) { first, _ in first } }
                 return addresses
             }, close: { withExtendedLifetime(ports) {} })
+    }
+}
+
+extension Orchestra {
+    /// Creates the local broker and registry of a data directory on free loopback ports, for a single command.
+    package func temporaryBroker(in directory: DataDirectory, runsKafka: Bool, runsRegistry: Bool) throws -> Node {
+        var settings = ["data.dir": directory.path]
+        for key in ["broker.listen", "registry.listen", "admin.listen"] { settings[key] = "127.0.0.1:0" }
+        return try .broker(
+            of: self, NodeContext(role: "broker", settings), runsKafka: runsKafka, runsRegistry: runsRegistry)
     }
 }
 

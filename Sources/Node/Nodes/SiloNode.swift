@@ -6,9 +6,11 @@ import OrchestraGateway
 import OrchestraGrains
 import OrchestraHTTPClient
 import OrchestraMembershipNetwork
+import OrchestraSessions
 import OrchestraSilo
 import OrchestraTransport
 import OrchestraWorkflows
+import ServiceLifecycle
 
 /// Sends the calls that originate in a silo's own process. They enter the cluster here, so this handler retries them,
 /// as a gateway does.
@@ -20,9 +22,22 @@ struct RetryingCallHandler: GrainCallHandler {
     }
 }
 
+/// Keeps the cache of a silo's ``SessionObserver`` current.
+private struct ObserverService: Service {
+    let observer: SessionObserver
+    let cluster: OrchestraClient
+
+    func run() async { await cancelWhenGracefulShutdown { await observer.refreshCache(using: cluster) } }
+}
+
 extension Node {
     /// Creates a silo node, which owns a share of the partitions and runs the application's grains.
     package static func silo(of application: Orchestra, _ context: NodeContext) throws -> Node {
+        for name in application.ownWorkflows.map({ $0.name }) where name.hasPrefix(WorkflowGrain.internalPrefix) {
+            throw OrchestraError(
+                .badConfiguration, "The workflow name \"\(name)\" is reserved.",
+                nextStep: "Use a name that does not start with \"\(WorkflowGrain.internalPrefix)\".")
+        }
         let address = context.configuration[ConfigurationKeys.siloListen]
         let generation = try context.nextGeneration()
         let http = HTTPClient()
@@ -32,7 +47,18 @@ extension Node {
         configuration.endedGenerations = held?.ended ?? []
         configuration.partitionCount = Int32(context.configuration[ConfigurationKeys.siloPartitions])
         configuration.replicationFactor = Int16(context.configuration[ConfigurationKeys.topicReplication])
-        configuration.limits.maximumSiloStateBytes = context.configuration[ConfigurationKeys.siloStateBytes]
+        configuration.limits.maximumSiloStateBytes = context.configuration[ConfigurationKeys.siloDiskBytes]
+        configuration.limits.cacheBytes = context.configuration[ConfigurationKeys.siloStateBytes]
+        configuration.stores = LocalStores(directory: "\(context.directory.stateDirectory)/\(context.nodeID)")
+        if held != nil {
+            configuration.stores?.idleDirectories = { [directory = context.directory] in
+                directory.stateDirectoriesOfStoppedSilos()
+            }
+        }
+        configuration.purgeTime = context.configuration.optional(ConfigurationKeys.purgeTime)
+        if let purgeTime = configuration.purgeTime {
+            configuration.stores?.retention = min(.minutes(10), purgeTime / 3)
+        }
         configuration.restoreRate = context.configuration[ConfigurationKeys.siloRestoreRate]
         configuration.standbys = context.configuration[ConfigurationKeys.siloStandbys]
         configuration.acceptsInputGaps = context.configuration[ConfigurationKeys.siloInputGaps] == "accept"
@@ -40,10 +66,14 @@ extension Node {
         configuration.limits.quotas = TenantQuotas(context.configuration)
         configuration.limits.externalTopics = Set(application.topics.filter { $0.prepare == nil }.map(\.topic))
         configuration.serviceIdentity = context.serviceIdentity
+        let observer = SessionObserver()
         let workflows = try WorkflowCatalog(
             application.workflows, agents: application.agents.routes,
-            retention: context.configuration[ConfigurationKeys.workflowRetention], logger: context.logger("silo"),
-            spans: context.spans, blobs: context.configuration.makeSiloBlobs())
+            retention: context.configuration[ConfigurationKeys.workflowRetention],
+            idleRetention: context.configuration.optional(ConfigurationKeys.conversationRetention).map {
+                [Conversation.name: $0]
+            } ?? [:], logger: context.logger("silo"),
+            spans: context.spans, blobs: context.configuration.makeSiloBlobs(), observer: observer)
         let membership = try context.makeMembership(role: .silo, generation: generation, listen: address)
         configuration.blobStore = context.configuration.makeBlobStore()
         configuration.executor = membership.network.executor
@@ -71,7 +101,8 @@ extension Node {
                     throw OrchestraError(.unavailable, unavailableReason)
                 }
                 guard await !silo.isFull else {
-                    throw OrchestraError(.unavailable, "The silo holds more state than silo.state.limit.bytes allows.")
+                    throw OrchestraError(
+                        .unavailable, "The silo is full. See silo.disk.limit.bytes, and check the free disk space.")
                 }
                 return await silo.isReady
             },
@@ -84,7 +115,10 @@ extension Node {
             name: context.nodeID, client: client,
             // Services stop in reverse order. The silo first hands off its partitions, while it can still exchange
             // calls and gossip with the other silos. The node then leaves the cluster, and the listener closes last.
-            services: [membership.network, calls, server, admin, silos, membership.service, silo, blobs],
+            services: [
+                membership.network, calls, server, admin, silos, membership.service, silo, blobs,
+                ObserverService(observer: observer, cluster: client),
+            ],
             ready: {
                 let port = try await server.boundPort()
                 await silo.waitUntilReady()

@@ -5,21 +5,26 @@ package import OrchestraCore
 import OrchestraGrains
 package import OrchestraHTTPClient
 import OrchestraKernel
+import OrchestraKnowledge
 package import OrchestraModels
+import OrchestraSessions
 import OrchestraSilo
 import OrchestraTransport
+import OrchestraWorkflows
 
 extension Node {
     /// Creates a worker node, which runs the agents and activities that belong to its pool.
     package static func worker(of application: Orchestra, _ context: NodeContext) throws -> Node {
         let pool = context.configuration[ConfigurationKeys.agentPool]
-        let agents = try application.agents(of: pool)
+        var agents = try application.agents(of: pool)
         let concurrency = context.configuration.optional(ConfigurationKeys.agentConcurrency)
         // The agents' concurrency is the only limit on model calls. A task can make several requests at once.
         let slots = agents.reduce(0) {
             $0 + AgentWorkerConfiguration.concurrency(of: $1, configured: concurrency)
         }
         let http = HTTPClient(HTTPClient.Configuration(maximumConcurrentRequests: 4 * slots + 1_024))
+        let webhooks = Agent(WebhookSender(policy: context.configuration.webhookPolicy, http: http).activity)
+        agents = agents.map { $0.name == webhooks.name ? webhooks : $0 }
         let generation = try context.nextGeneration()
         let membership = try context.makeMembership(
             role: .agent, generation: generation,
@@ -82,6 +87,7 @@ extension Node {
     ) throws(OrchestraError) -> Kernel {
         let models = try context.configuration.models(of: application, http: http)
         context.logger.info("Using model \(models.summary)")
+        let embeddingModel = try context.configuration.embeddingModel(of: application, among: models)
         for problem in models.problems(of: agents) { context.logger.warning("\(problem)") }
         do throws(KernelError) {
             var kernel = try Kernel.standard(
@@ -89,6 +95,10 @@ extension Node {
                 promptFolder: context.configuration.optional(ConfigurationKeys.agentPrompts),
                 logger: context.logger("kernel"))
             kernel.catalog = models
+            (kernel.embeddingModel, kernel.embeddingReference) = (
+                embeddingModel, context.configuration.optional(ConfigurationKeys.agentEmbeddingModel)
+            )
+            kernel.use(application.vectorStore)
             return kernel
         } catch {
             throw OrchestraError(.badConfiguration, error.message, nextStep: error.nextStep)
@@ -104,9 +114,26 @@ extension ResolvedConfiguration {
         do throws(ModelError) {
             return try ModelCatalog(
                 settings: self[ConfigurationKeys.models], selected: optional(ConfigurationKeys.agentModel),
-                own: application.model, environment: ProcessInfo.processInfo.environment, http: http)
+                embedding: optional(ConfigurationKeys.agentEmbeddingModel), own: application.model,
+                environment: ProcessInfo.processInfo.environment, http: http)
         } catch {
             throw OrchestraError(.badConfiguration, error.message, nextStep: error.nextStep)
+        }
+    }
+
+    /// Returns the embedding model of the application or of the configuration, or `nil` if neither has one.
+    ///
+    /// - Throws: ``OrchestraError`` with `badConfiguration` if `agent.embedding.model` names no reachable model.
+    package func embeddingModel(
+        of application: Orchestra, among models: ModelCatalog
+    ) throws(OrchestraError) -> (any EmbeddingModel)? {
+        guard application.embeddingModel == nil, let reference = optional(ConfigurationKeys.agentEmbeddingModel) else {
+            return application.embeddingModel
+        }
+        do throws(ModelError) {
+            return try models.embeddingModel(reference)
+        } catch {
+            throw OrchestraError(.badConfiguration, "agent.embedding.model: \(error.message)", nextStep: error.nextStep)
         }
     }
 

@@ -1,5 +1,6 @@
-// Routing between views, the tab's single event stream, and keyboard shortcuts.
+// Routing between views, the connection state, and keyboard shortcuts.
 import {dialog, follow, h, show} from './base.js';
+import {watchConnection} from './socket.js';
 import * as cluster from './cluster.js';
 import * as workflows from './workflows.js';
 import * as work from './work.js';
@@ -39,14 +40,16 @@ function open() {
   }, other.title, other.path === 'inbox' && h('span', {id: 'inbox-count'}))));
   if (document.hidden) return;
   const page = view.path === 'workflows' && here.id ? workflows.openOne : view.open;
-  const {path, onEvent} = page(main, {...here, signal: life.signal});
-  follow(path ?? '/v1/events', onEvent, showConnectionState, life.signal);
+  // A view that returns `onEvent` receives the cluster's Server-Sent Events. The other views use the WebSocket.
+  const {onEvent} = page(main, {...here, signal: life.signal}) ?? {};
+  if (onEvent) follow('/v1/events', onEvent, showConnectionState, life.signal);
+  else watchConnection(showConnectionState, life.signal);
   work.countInbox(document.getElementById('inbox-count'), life.signal);
 }
 
 function showConnectionState(state, error) {
   connection.className = state;
-  connection.textContent = state === 'live' ? '● live' : `✕ ${error?.status ? error.message : 'The gateway is not responding. Reconnecting…'}`;
+  connection.textContent = state === 'live' ? '● live' : `✕ ${error.status || typeof error.code === 'string' ? error.message : 'The gateway is not responding. Reconnecting…'}`;
 }
 
 function help() {
@@ -68,6 +71,7 @@ addEventListener('hashchange', () => {
   if (!main.contains(document.activeElement)) main.focus({preventScroll: true});
   scrollTo(0, 0);
 });
+addEventListener('apikeychange', open);
 document.querySelector('.skip').addEventListener('click', event => { event.preventDefault(); main.focus(); });
 document.addEventListener('visibilitychange', () => {
   // Keep the page height while the view is rebuilt, so that the scroll position is preserved.

@@ -45,9 +45,48 @@ export async function idle() {
   }
 }
 
+/// Waits for some milliseconds, or until `signal` aborts.
+export function sleep(time, signal) {
+  return new Promise(resolve => {
+    const finish = () => { clearTimeout(timer); signal.removeEventListener('abort', finish); resolve(); };
+    const timer = setTimeout(finish, time);
+    signal.addEventListener('abort', finish);
+  });
+}
+
+/// Calls `run` repeatedly until the user leaves the view or lacks permission. An error replaces the element's content.
+export async function poll(element, interval, signal, run) {
+  while (!signal.aborted) {
+    try { await run(); } catch (error) {
+      if (signal.aborted) return;
+      show(element, h('p', {class: 'failed', role: 'alert'}, error.message));
+      if (error.status === 403) return;
+    }
+    await sleep(interval, signal);
+    await idle();
+  }
+}
+
+/// Returns a function that calls `run` at most once every `interval` milliseconds, and less often if `run` is slow.
+/// Calls that arrive in the meantime are combined into one trailing call.
+export function throttle(run, interval, signal) {
+  let waits = false, again = false;
+  return async function call() {
+    if (waits) { again = true; return; }
+    waits = true;
+    await idle();
+    const start = performance.now();
+    await run().catch(() => {});
+    const rest = Math.max(interval, 5 * (performance.now() - start));
+    setTimeout(() => { waits = false; if (again && !signal.aborted) { again = false; call(); } }, rest);
+  };
+}
+
 // MARK: The API
 
 let key = sessionStorage.getItem('key');
+
+export const apiKey = () => key;
 
 function headers(more) { return key ? {...more, authorization: `Bearer ${key}`} : more; }
 
@@ -122,17 +161,6 @@ async function readEvents(response, onEvent) {
   } finally { reader.cancel().catch(() => {}); }
 }
 
-/// Sends a POST request whose response is an event stream.
-export async function converse(path, body, onEvent, signal) {
-  while (true) {
-    const response = await fetch(path, {method: 'POST', signal, body: JSON.stringify(body), headers: headers({'content-type': 'application/json'})});
-    if (response.ok) return readEvents(response, ({event, data}) => onEvent(event, JSON.parse(data)));
-    const answer = await response.json().catch(() => null);
-    if (response.status !== 401) throw new Problem(response.status, answer);
-    await askForKey(answer?.detail);
-  }
-}
-
 /// Subscribes to Server-Sent Events until `signal` aborts. It reconnects automatically and resumes after the last
 /// event.
 export async function follow(path, onEvent, onState, signal) {
@@ -140,12 +168,6 @@ export async function follow(path, onEvent, onState, signal) {
   while (!signal.aborted) {
     try {
       const response = await fetch(path, {headers: headers(last ? {'last-event-id': last} : {}), signal});
-      if (response.status === 204) {
-        // The workflow has finished. Keep polling, because a user may reset it.
-        onState('live');
-        await new Promise(resolve => setTimeout(resolve, 2000));
-        continue;
-      }
       if (response.status === 401) {
         await askForKey((await response.json().catch(() => null))?.detail);
         continue;
@@ -163,7 +185,7 @@ export async function follow(path, onEvent, onState, signal) {
       onState('lost', error);
       if (error.status === 403) return;
     }
-    await new Promise(resolve => setTimeout(resolve, backoff));
+    await sleep(backoff, signal);
     backoff = Math.min(backoff * 2, 4000);
   }
 }
@@ -194,10 +216,23 @@ export function action(label, run, properties = {}) {
     if (event.detail > 1 || button.ariaDisabled) return;
     button.ariaDisabled = 'true';
     inlineAlert.textContent = headerAlert.textContent = '';
-    try { await run(); } catch (error) { (button.closest('dialog') ? inlineAlert : headerAlert).textContent = ` ${error.message}`; }
+    try { await run(); } catch (error) {
+      // An action is aborted when the user leaves its view.
+      if (error.name !== 'AbortError') (button.closest('dialog') ? inlineAlert : headerAlert).textContent = ` ${error.message}`;
+    }
     button.ariaDisabled = null;
   }}, label);
   return h('span', {}, button, inlineAlert);
+}
+
+/// The unsent text of form fields, which must survive a redraw of the view.
+const drafts = new Map();
+
+export function withDraft(field) {
+  const {key} = field.dataset;
+  if (drafts.has(key)) field.value = drafts.get(key);
+  field.addEventListener('input', () => drafts.set(key, field.value));
+  return field;
 }
 
 export const state = name => h('span', {class: `state ${name}`}, name);

@@ -1,13 +1,15 @@
-// The chat panel, which streams an agent's text, tool calls and approval requests.
-import {api, converse, count, h, newID, show} from './base.js';
+// The chat panel, which streams an agent's text, tool calls and approval requests, and the messages of a team's members.
+import {api, count, h, newID, poll, show} from './base.js';
+import {request, stream} from './socket.js';
 import {approvalForm} from './work.js';
 
-/// This tab's current conversation: its id, its agent, the unsent text (`draft`) and the unanswered message
-/// (`pending`).
+/// This tab's current conversation: its id, its agent, whether it exists in the cluster (`isBegun`), the unsent text
+/// (`draft`) and the unanswered message (`pending`).
 let open = JSON.parse(sessionStorage.getItem('conversation') ?? 'null');
 
-function begin(agent) {
-  open = {agent, id: newID(), isBegun: false, draft: open?.draft};
+/// Makes a conversation the current one. Without an id, it is a new conversation.
+function begin(agent, id) {
+  open = {agent, id: id ?? newID(), isBegun: id !== undefined, draft: open?.draft};
   save();
 }
 
@@ -16,7 +18,7 @@ function save() { sessionStorage.setItem('conversation', JSON.stringify(open)); 
 export async function chat(panel, signal) {
   const {data: agents} = await api('/v1/models', {signal});
   if (!agents.length) return show(panel, h('p', {class: 'muted'}, 'This application has no conversational agents. Define an agent with instructions to chat with it.'));
-  if (!agents.some(agent => agent.id === open?.agent)) begin(agents[0].id);
+  if (!open?.isBegun && !agents.some(agent => agent.id === open?.agent)) begin(agents[0].id);
   const transcript = h('div', {class: 'chat stack', role: 'log', 'aria-label': 'Conversation', tabindex: 0});
   const used = h('span', {class: 'muted'}), problem = h('p', {class: 'failed', role: 'alert'});
   const text = h('textarea', {'aria-label': 'Message', rows: 2, placeholder: 'Type a message and press Enter to send it.', onkeydown: event => {
@@ -24,24 +26,42 @@ export async function chat(panel, signal) {
     if (event.key === 'Enter' && !event.shiftKey && !event.isComposing && event.keyCode !== 229) { event.preventDefault(); send(); }
   }, oninput: () => write(text.value)}, open.draft);
   const button = h('button', {class: 'main', type: 'button', onclick: send}, 'Send');
-  const chosen = h('select', {'aria-label': 'Agent', onchange: () => startNewConversation(chosen.value)},
+  const chosen = h('select', {'aria-label': 'Agent', onchange: () => switchTo(chosen.value)},
     agents.map(agent => h('option', {value: agent.id, selected: agent.id === open.agent}, agent.id)));
-  show(panel, h('div', {class: 'row'}, h('h2', {}, 'Chat with'), chosen, h('button', {type: 'button', onclick: () => startNewConversation(chosen.value)}, 'New conversation')),
+  const picker = h('select', {'aria-label': 'Continue a conversation', onchange: () => {
+    const {agent, id} = conversations.find(({id}) => id === picker.value);
+    switchTo(agent, id);
+  }});
+  show(panel, h('div', {class: 'row'}, h('h2', {}, 'Chat with'), chosen, picker,
+    h('button', {type: 'button', onclick: () => switchTo(chosen.value || agents[0].id)}, 'New conversation')),
     transcript, problem, text, h('div', {class: 'row'}, button, used));
 
-  let tokens, cost, writer, calls;
-  /// Aborts when a new conversation starts.
+  let tokens, cost, messages, conversations = [], isFollowing = false;
+  /// The forms of the approval requests, by id.
+  const approvals = new Map();
+  /// Aborts when the user switches to another conversation.
   let controller = new AbortController();
   const life = () => AbortSignal.any([signal, controller.signal]);
-  const path = () => `/v1/conversations/${encodeURIComponent(open.id)}`;
-  function startNewConversation(agent) {
+  function switchTo(agent, id) {
     controller.abort();
     controller = new AbortController();
-    begin(agent);
-    clear();
-    problem.textContent = '';
-    button.disabled = false;
-    text.focus();
+    begin(agent, id);
+    chosen.value = agent;
+    load();
+    // The arrow keys change the picker's value, so it must keep the focus.
+    if (!id) text.focus();
+  }
+  async function listConversations() {
+    const latest = (await api('/v1/me', {signal})).conversations;
+    if (JSON.stringify(latest) === JSON.stringify(conversations)) return;
+    conversations = latest;
+    drawPicker();
+  }
+  function drawPicker() {
+    picker.hidden = !conversations.length;
+    show(picker, h('option', {value: '', disabled: true}, 'Continue a conversation…'), conversations.map(({id, agent, startedAt}) =>
+      h('option', {value: id}, `${agent} · ${new Date(startedAt).toLocaleString([], {dateStyle: 'medium', timeStyle: 'medium'})}`)));
+    picker.value = conversations.some(({id}) => id === open.id) ? open.id : '';
   }
   function write(draft) {
     open.draft = draft;
@@ -50,12 +70,7 @@ export async function chat(panel, signal) {
   function settle() {
     delete open.pending;
     save();
-  }
-  function clear() {
-    [tokens, cost, calls] = [{inputTokens: 0, outputTokens: 0}, null, new Map()];
-    writer = undefined;
-    show(transcript);
-    use({});
+    button.disabled = false;
   }
   function use({inputTokens = 0, outputTokens = 0, cost: added = null}) {
     tokens = {inputTokens: tokens.inputTokens + inputTokens, outputTokens: tokens.outputTokens + outputTokens};
@@ -63,119 +78,256 @@ export async function chat(panel, signal) {
     const price = cost === null ? '' : `, ${cost.toLocaleString('en', {minimumFractionDigits: 2, maximumFractionDigits: 6})} spent`;
     used.textContent = tokens.inputTokens ? `${count(tokens.inputTokens, 'input token')}, ${count(tokens.outputTokens, 'output token')}${price}` : '';
   }
-  function add(element) {
-    transcript.append(element);
-    transcript.scrollTop = transcript.scrollHeight;
-    return element;
+  /// Removes the forms of approval requests that were decided elsewhere or have expired.
+  async function pruneApprovals() {
+    const shown = [...approvals].filter(([, form]) => form.isConnected);
+    if (!shown.length) return;
+    const workflow = await api(`/v1/workflows/${encodeURIComponent(open.id)}`, {signal: life()}).catch(() => undefined);
+    for (const [id, form] of shown) if (workflow && !workflow.steps?.some(step => step.approvalRequest?.id === id)) form.remove();
   }
+  const handlers = {
+    message(message) {
+      use(message.usage ?? {});
+      if (message.role === 'tool' || message.replyTo) pruneApprovals();
+    },
+    member({event, data}) { if (event === 'message' && data.role === 'tool') pruneApprovals(); },
+    delayed({reason}) { problem.textContent = reason; },
+    approval(request) {
+      if (approvals.has(request.id)) return;
+      const form = transcript.appendChild(h('div', {class: 'panel'}, approvalForm(request, async () => form.remove())));
+      approvals.set(request.id, form);
+    },
+    failure({message, nextStep}) {
+      transcript.append(h('p', {class: 'failed'}, [message, nextStep].filter(Boolean).join(' — ')));
+      pruneApprovals();
+    },
+  };
+
+  /// Shows the conversation from its first message, and then everything that happens in it, on any device.
+  async function follow() {
+    const here = life();
+    let isDelayed = false;
+    isFollowing = true;
+    clear();
+    // Naming the agent starts the conversation if it does not exist.
+    const body = {type: 'followConversation', conversationId: open.id, agent: open.isBegun ? undefined : open.agent};
+    const reason = await stream(body, {
+      onOpen({conversationId}) {
+        // A resumed stream repeats the text of the unfinished response.
+        messages.discardStreamed();
+        Object.assign(open, {id: conversationId, isBegun: true});
+        save();
+        if (body.agent) listConversations().catch(() => {});
+        delete body.agent;
+      },
+      onEvent(name, data) {
+        // A new event means that the agent is no longer delayed.
+        if (isDelayed) problem.textContent = '';
+        isDelayed = name === 'delayed';
+        messages.apply(name, data);
+        handlers[name]?.(data);
+        transcript.scrollTop = transcript.scrollHeight;
+        if (data.replyTo && data.replyTo === open.pending?.message) settle();
+      },
+    }, here).then(() => 'This conversation has ended. Start a new conversation to continue.', error => {
+      if (error.code === 'notFound' && !here.aborted) open.isBegun = false;
+      return error.message;
+    });
+    if (here.aborted) return;
+    isFollowing = button.disabled = false;
+    problem.textContent = reason;
+  }
+  function clear() {
+    [tokens, cost, messages] = [{inputTokens: 0, outputTokens: 0}, null, new Transcript(transcript)];
+    approvals.clear();
+    show(transcript);
+    use({});
+  }
+  function send() {
+    if (!text.value.trim() || button.disabled) return;
+    // After an error, sending the same text reuses the message id, so that tools do not run twice.
+    if (open.pending?.text !== text.value) open.pending = {text: text.value, message: newID()};
+    open.pending.hasFailed = false;
+    text.value = '';
+    write('');
+    submit();
+  }
+  /// Sends the pending message. The transcript shows it when the agent starts to answer it.
+  async function submit() {
+    const here = life(), {pending} = open;
+    button.disabled = true;
+    problem.textContent = '';
+    if (!isFollowing) follow();
+    try {
+      await request({type: 'send', conversationId: open.id, agent: open.agent, text: pending.text, message: pending.message}, here);
+    } catch (error) {
+      if (here.aborted || pending !== open.pending) return;
+      pending.hasFailed = true;
+      problem.textContent = error.message;
+      write(text.value ||= pending.text);
+      button.disabled = false;
+    }
+  }
+  /// Shows the current conversation, and sends an unanswered message again under the same id.
+  function load() {
+    isFollowing = button.disabled = false;
+    problem.textContent = '';
+    clear();
+    drawPicker();
+    if (open.pending && !open.pending.hasFailed) submit();
+    else if (open.isBegun) follow();
+  }
+
+  load();
+  // The chat works without the list, so its errors are not shown.
+  poll(h('div'), 5000, signal, listConversations);
+}
+
+// MARK: Messages
+
+/// The output of one agent: either the conversation's own agent, or a team member that works on one request.
+class Speaker {
+  #container;
+  /// The element of the text that is being streamed.
+  #streamed;
+  /// The elements of tool calls that have been announced but not yet persisted.
+  #announced = [];
+  /// The elements of tool results, by call id. Different speakers can use the same id.
+  #results = new Map();
+
+  constructor(container) { this.#container = container; }
+
+  /// Applies a `text`, `calling`, `restarted` or `message` event, and ignores other events.
+  apply(event, data) {
+    if (event === 'text') (this.#streamed ??= this.#add(h('p', {class: 'message assistant'}))).append(data.text);
+    if (event === 'calling') this.#announced = this.#showToolCalls(data);
+    if (event === 'restarted') this.discardStreamed();
+    if (event === 'message') this.showMessage(data);
+  }
+
+  discardStreamed() {
+    for (const element of [this.#streamed, ...this.#announced]) element?.remove();
+    [this.#streamed, this.#announced] = [undefined, []];
+  }
+
   /// Shows a persisted message, which replaces the text that was streamed for it.
-  function showMessage(message) {
+  showMessage(message) {
     if (message.role === 'tool') {
-      const result = calls.get(message.toolCallId);
+      const result = this.#results.get(message.toolCallId);
       if (result) result.textContent = message.content;
       return;
     }
-    const element = writer ?? (message.content && add(h('p', {})));
-    writer = undefined;
+    const content = [message.content, ...(message.attachments ?? []).map(file => `Attachment: ${file.name || file.mediaType}`)].filter(Boolean).join('\n');
+    const element = this.#streamed ?? (content && this.#add(h('p', {})));
     if (element) {
       element.className = `message ${message.role}`;
       // Change the text only if it differs, because screen readers would read it again.
-      if (element.textContent !== message.content) element.textContent = message.content;
-      if (!message.content) element.remove();
+      if (element.textContent !== content) element.textContent = content;
+      if (!content) element.remove();
+      else if (message.citations) element.after(sources(message.citations));
     }
+    // The persisted tool calls replace the announced ones, which a follower may have missed.
+    const calls = this.#showToolCalls(message);
+    this.#announced.forEach((announced, index) => {
+      if (!calls[index]) return announced.remove();
+      calls[index].open = announced.open;
+      announced.replaceWith(calls[index]);
+    });
+    [this.#streamed, this.#announced] = [undefined, []];
   }
-  function showToolCalls({toolCalls = []}) {
+
+  #showToolCalls({toolCalls = []}) {
     return toolCalls.map(call => {
       const result = h('pre', {tabindex: 0}, '…');
-      calls.set(call.id, result);
-      return add(h('details', {}, h('summary', {}, h('strong', {}, call.name), ' ', call.arguments), result));
+      this.#results.set(call.id, result);
+      return this.#add(h('details', {}, h('summary', {}, h('strong', {}, call.name), ' ', call.arguments), result));
     });
   }
-  /// The elements of tool calls that have been announced but not yet persisted.
-  let begun = [];
-  const handlers = {
-    text({text}) {
-      writer ??= add(h('p', {class: 'message assistant'}));
-      writer.append(text);
-      transcript.scrollTop = transcript.scrollHeight;
-    },
-    calling(message) { begun = showToolCalls(message); },
-    restarted() {
-      if (writer) writer.textContent = '';
-      begun.forEach(element => element.remove());
-      begun = [];
-    },
-    message(message) {
-      begun = [];
-      showMessage(message);
-    },
-    delayed({reason}) { problem.textContent = reason; },
-    approval(request) {
-      const form = add(h('div', {class: 'panel'}));
-      show(form, approvalForm(request, async () => form.remove()));
-    },
-    answer({usage}) {
-      use(usage);
-      settle();
-    },
-    failure({message, nextStep}) {
-      problem.textContent = [message, nextStep].filter(Boolean).join(' — ');
-      settle();
-    },
-  };
-  async function send() {
-    if (!text.value.trim() || button.disabled) return;
-    // After a lost connection, resending the same text reuses the message id, so that tools do not run twice.
-    const isRepeated = open.pending?.text === text.value;
-    if (!isRepeated) open.pending = {agent: open.agent, text: text.value, message: newID()};
-    open.isBegun = true;
-    text.value = '';
-    write('');
-    await (isRepeated ? resume() : submit(open.pending));
-  }
-  async function submit(message) {
-    const here = life();
-    button.disabled = true;
-    problem.textContent = '';
-    try {
-      await converse(path(), message, (name, data) => {
-        // A new event means that the agent is no longer delayed.
-        problem.textContent = '';
-        handlers[name]?.(data);
-      }, here);
-      if (!here.aborted && open.pending) throw new Error('The connection was lost before the answer arrived. Send the message again to continue.');
-    } catch (error) {
-      if (here.aborted) return;
-      problem.textContent = error.message;
-      text.value ||= message.text;
-    }
-    button.disabled = false;
-  }
-  async function loadHistory() {
-    const here = life();
-    button.disabled = true;
-    const earlier = await api(path(), {signal: here}).catch(() => undefined);
-    if (here.aborted) return;
-    button.disabled = false;
-    if (!earlier) return;
-    clear();
-    for (const message of earlier.messages) {
-      showMessage(message);
-      showToolCalls(message);
-    }
-    use(earlier.usage);
+
+  #add(element) { return this.#container.appendChild(element); }
+}
+
+/// Creates the list of an answer's citations. Sources come from documents and tools, so they are not links.
+function sources(citations) {
+  return h('ul', {class: 'sources', 'aria-label': 'Sources'},
+    citations.map(({marker, title}) => h('li', {}, h('code', {}, marker), title && ` ${title}`)));
+}
+
+/// Shows the events of one conversation in an element.
+class Transcript {
+  #element;
+  #agent;
+  /// The team members whose message has not arrived yet, by workflow id.
+  #working = new Map();
+  /// The members' persisted messages since the last answer, each with its element.
+  #spoken = [];
+  /// The elements of the members of nested teams since the last answer. This conversation does not persist their
+  /// messages.
+  #nested = [];
+
+  constructor(element) { [this.#element, this.#agent] = [element, new Speaker(element)]; }
+
+  /// Applies an event of the conversation's stream, and ignores events that do not change the messages.
+  apply(event, data) {
+    if (event === 'member') this.#applyMemberEvent(data);
+    else if (event === 'message' && data.workflowId) this.#spoken.push({...data, element: this.#finish(data.workflowId, data)});
+    else if (event === 'message' && data.replyTo) this.#showAnswer(data);
+    else if (event === 'failure') this.#endTurn();
+    else this.#agent.apply(event, data);
   }
 
-  /// Shows the message history, and resumes waiting for a pending answer.
-  async function resume() {
-    const here = life();
-    await loadHistory();
-    if (here.aborted || !open.pending) return;
-    await submit(open.pending);
-    // Messages that were persisted between the two requests were in neither response, so load the history again.
-    if (!here.aborted && !open.pending) await loadHistory();
+  /// Removes everything that a resumed stream may send again.
+  discardStreamed() {
+    this.#agent.discardStreamed();
+    for (const {element} of this.#working.values()) element.remove();
+    for (const element of this.#nested.splice(0)) element.remove();
+    this.#working.clear();
   }
 
-  clear();
-  if (open.isBegun) await resume();
+  #applyMemberEvent({name, workflowId, event, data}) {
+    const isNestedAnswer = event === 'message' && data.role === 'assistant' && !data.toolCalls;
+    if (isNestedAnswer) this.#nested.push(this.#finish(workflowId, {...data, name}));
+    else this.#member(workflowId, name).speaker.apply(event, data);
+  }
+
+  #member(workflowId, name) {
+    if (!this.#working.has(workflowId)) {
+      const element = h('div', {class: 'member working', role: 'group', 'aria-label': name}, h('p', {class: 'speaker'}, name));
+      this.#element.append(element);
+      this.#working.set(workflowId, {element, speaker: new Speaker(element)});
+    }
+    return this.#working.get(workflowId);
+  }
+
+  /// Shows a member's final message, and returns the member's element.
+  #finish(workflowId, message) {
+    const {element, speaker} = this.#member(workflowId, message.name);
+    speaker.showMessage(message);
+    // Members start in any order. Moving this one above those that still work gives the order that a reload shows.
+    const [first] = this.#working.values();
+    if (first.element !== element) first.element.before(element);
+    element.classList.remove('working');
+    this.#working.delete(workflowId);
+    return element;
+  }
+
+  /// Shows an answer, unless it only repeats what the members have said.
+  #showAnswer(answer) {
+    const last = this.#spoken.at(-1);
+    // A concurrent team without a summarizer answers with this list.
+    const listed = last && this.#spoken.map(({name, content}) => `${name}: ${content}`).join('\n\n');
+    if (answer.content !== last?.content) {
+      if (answer.content !== listed) this.#agent.showMessage(answer);
+    } else if (answer.citations) {
+      // The answer can also cite passages that other members have found.
+      last.element.querySelector(':scope > .sources:last-child')?.remove();
+      last.element.append(sources(answer.citations));
+    }
+    this.#endTurn();
+  }
+
+  #endTurn() {
+    [this.#spoken, this.#nested] = [[], []];
+    this.discardStreamed();
+  }
 }

@@ -2,8 +2,6 @@
 import {action, api, ago, count, h, idle, show, state, table} from './base.js';
 
 let members, placement;
-/// Whether the gateway can kill members. It can if the `up` command restarts them.
-let canKill = false;
 const events = [];
 
 export function open(main) {
@@ -18,7 +16,6 @@ export function open(main) {
       : h('p', {class: 'muted'}, 'Nothing has changed since you opened this page.'));
   };
   draw();
-  api('/openapi.json').then(({paths}) => { canKill = '/v1/cluster/members/{id}/kill' in paths; draw(); }).catch(() => {});
   return {onEvent(name, data) {
     if (name === 'members') { if (members) recordMemberChanges(members, data); members = data; }
     if (name === 'placement') { if (placement) recordPlacementChanges(placement, data); placement = data; }
@@ -132,6 +129,6 @@ function drawMembers() {
     {title: 'Load', class: 'number wide', cell: row => row.load === undefined || row.status !== 'alive' ? '' : `${Math.round(row.load / 2.55)} %`},
     {title: 'Action', cell: row => row.status === 'alive' && h('div', {class: 'row'},
       row.role === 'silo' && served(row.id) > 0 && memberAction('Drain', row.id, {title: 'Moves its partitions to the other silos'}),
-      canKill && memberAction('Kill', row.id, {class: 'danger', title: 'Kills the process, which is then restarted immediately'}))},
+      members.canKill && memberAction('Kill', row.id, {class: 'danger', title: 'Kills the process, which is then restarted immediately'}))},
   ], rows);
 }

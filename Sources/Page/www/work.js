@@ -1,20 +1,7 @@
 // The views for agents, pending approval requests and dead letters.
-import {action, ago, api, count, h, idle, pretty, show, table} from './base.js';
+import {action, ago, api, count, h, poll, pretty, show, table, throttle, withDraft} from './base.js';
 import {chat} from './chat.js';
-
-/// Calls `run` repeatedly until the user leaves the view. An error replaces the element's content.
-function poll(element, interval, signal, run) {
-  (async () => {
-    while (!signal.aborted) {
-      try { await run(); } catch (error) {
-        if (signal.aborted) return;
-        show(element, h('p', {class: 'failed', role: 'alert'}, error.message));
-      }
-      await new Promise(resolve => setTimeout(resolve, interval));
-      await idle();
-    }
-  })();
-}
+import {showSession} from './session.js';
 
 // MARK: Agents
 
@@ -38,20 +25,9 @@ export function agents(main, {signal}) {
         ], [pool]));
     }));
   });
-  return {onEvent() {}};
 }
 
 // MARK: The inbox
-
-/// The unsent text of form fields, which must survive a redraw of the view.
-const drafts = new Map();
-
-function withDraft(field) {
-  const {key} = field.dataset;
-  if (drafts.has(key)) field.value = drafts.get(key);
-  field.addEventListener('input', () => drafts.set(key, field.value));
-  return field;
-}
 
 /// Lists the decisions that were made before a workflow was reset or forked.
 export function pastDecisions(decisions) {
@@ -81,10 +57,11 @@ export function approvalForm(request, after) {
 }
 
 export function inbox(main, {signal}) {
-  const notice = h('div'), cards = h('div');
-  show(main, h('h1', {}, 'Inbox'), cards, notice);
+  const notice = h('div'), cards = h('div'), session = h('div');
+  show(main, h('h1', {}, 'Inbox'), cards, notice, session);
   const load = async () => {
     const requests = await api('/v1/approvals', {signal});
+    showCount(document.getElementById('inbox-count'), requests);
     // Leave existing cards in place, because the user may be about to click one.
     const gone = new Map([...cards.children].map(card => [card.dataset.row, card]));
     for (const request of requests) {
@@ -96,18 +73,20 @@ export function inbox(main, {signal}) {
     show(notice, requests.incomplete ? h('p', {class: 'muted'}, 'The list may be incomplete because a partition is moving.')
       : !requests.length && h('p', {class: 'muted'}, 'No pending approval requests.'));
   };
+  // Also poll, because only users with a subscription receive notifications about approval requests.
   poll(notice, 2000, signal, load);
-  return {onEvent() {}};
+  showSession(session, throttle(load, 300, signal), signal);
 }
 
 /// Shows the number of pending approval requests in the navigation bar.
 export function countInbox(element, signal) {
-  poll(element, 5000, signal, async () => {
-    const requests = await api('/v1/approvals?limit=100', {signal}).catch(() => undefined);
-    if (!requests) return;
-    element.className = requests.length ? 'badge' : '';
-    element.textContent = requests.length ? (requests.length < 100 ? requests.length : '99+') : '';
-  });
+  // The badge has no room for errors, so they go to a detached element.
+  poll(h('div'), 5000, signal, async () => showCount(element, await api('/v1/approvals?limit=100', {signal})));
+}
+
+function showCount(element, {length}) {
+  element.className = length ? 'badge' : '';
+  element.textContent = length ? (length < 100 ? length : '99+') : '';
 }
 
 // MARK: Dead letters

@@ -1,26 +1,12 @@
 // The workflow list, the dialog that starts a workflow, and the detail view with a workflow's steps.
-import {action, ago, api, dialog, h, idle, newID, pretty, show, span, state, table} from './base.js';
+import {action, ago, api, dialog, h, newID, pretty, show, sleep, span, state, table, throttle} from './base.js';
+import {stream} from './socket.js';
 import {pastDecisions, approvalForm} from './work.js';
 
 /// Whether a worker performs the step.
 const isTask = step => step.kind === 'agent' || step.kind === 'activity';
 
 const statuses = ['running', 'suspended', 'scheduled', 'completed', 'failed', 'cancelled'];
-
-/// Returns a function that calls `run` at most once every `interval` milliseconds, and less often if `run` is slow.
-/// Calls that arrive in the meantime are combined into one trailing call.
-function throttle(run, interval, signal) {
-  let waits = false, again = false;
-  return async function call() {
-    if (waits) { again = true; return; }
-    waits = true;
-    await idle();
-    const start = performance.now();
-    await run().catch(() => {});
-    const rest = Math.max(interval, 5 * (performance.now() - start));
-    setTimeout(() => { waits = false; if (again && !signal.aborted) { again = false; call(); } }, rest);
-  };
-}
 
 // MARK: The list
 
@@ -142,7 +128,17 @@ export function openOne(main, {id, signal}) {
   // Also poll, because the reload after the last event may fail.
   const timer = setInterval(reload, 5000);
   signal.addEventListener('abort', () => clearInterval(timer));
-  return {path: `${path}/events`, onEvent: reload};
+  // Ignore errors, because `load` and the connection state already show them.
+  followWorkflow(id, reload, signal).catch(() => {});
+}
+
+/// Reports a workflow's events. The stream ends when the workflow finishes, so it is reopened to detect a reset.
+async function followWorkflow(workflowId, onEvent, signal) {
+  const body = {type: 'followWorkflow', workflowId};
+  while (!signal.aborted) {
+    await stream(body, {onEvent}, signal);
+    await sleep(2000, signal);
+  }
 }
 
 function draw(workflow, path, opened, reload) {
@@ -159,7 +155,8 @@ function draw(workflow, path, opened, reload) {
         finishedAt && ` · took ${span((Date.parse(finishedAt) - Date.parse(startedAt)) / 1000)}`, workflow.trace && ` · trace ${workflow.trace}`),
       workflow.customStatus && h('p', {}, workflow.customStatus),
       workflow.error && h('pre', {class: 'failed', tabindex: 0}, workflow.error),
-      pastDecisions(workflow.pastDecisions),
+      // A pending approval request lists the earlier decisions itself.
+      !workflow.steps?.some(step => step.approvalRequest) && pastDecisions(workflow.pastDecisions),
       workflow.result && h('pre', {tabindex: 0, 'aria-label': 'Result'}, pretty(workflow.result.output))),
     workflow.steps?.length > 0 && h('div', {class: 'panel'},
       h('h2', {}, 'Steps'), workflow.earlierSteps && h('p', {class: 'muted'}, `${workflow.earlierSteps} earlier steps are not shown.`),

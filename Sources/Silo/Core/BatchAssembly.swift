@@ -39,6 +39,8 @@ package struct BatchOutput: Sendable {
     package var pages: [ReplyPage] = []
     /// The changelog records to delete, other than grain records.
     package var deleted: [ChangelogKey] = []
+    /// The transaction's changelog records, for the local store.
+    package var changes: [ChangelogChange] = []
     package var progress: PartitionProgress
     /// The replies to commands, which are sent after the commit.
     package var replies: [(call: PendingCall, reply: Bytes)] = []
@@ -72,6 +74,7 @@ package struct BatchOutput: Sendable {
         let now = progress.lastTime
         var records: [ProducerRecord] = []
         records.reserveCapacity(3 * jobs.count)
+        changes.reserveCapacity(2 * jobs.count + 2)
         commits.reserveCapacity(jobs.count)
         changed.reserveCapacity(jobs.count)
         var letters = DeadLetters(origin: origin, now: now)
@@ -79,11 +82,13 @@ package struct BatchOutput: Sendable {
         // Access the jobs by index, because copying a job costs about a dozen reference count updates.
         for index in jobs.indices {
             if let commit = jobs[index].commit() {
-                records.append(
-                    origin.stateRecord(.grain(commit.grain), try commit.record.map { try origin.codec.encode($0) }))
+                let value = try commit.record.map { try origin.codec.encode($0) }
+                records.append(origin.stateRecord(.grain(commit.grain), value))
+                changes.append(ChangelogChange(.grain(commit.grain, commit.record.map { .readable($0) }), value: value))
                 for (list, first, elements) in commit.appended {
                     let value = try origin.codec.encode(ListElements(elements: elements))
                     records.append(origin.stateRecord(.elements(list, first: first), value))
+                    changes.append(ChangelogChange(.elements(list, first: first, elements), value: value))
                 }
                 changed.insert(commit.grain)
                 commits.append(commit)
@@ -98,12 +103,21 @@ package struct BatchOutput: Sendable {
         }
         for (ids, index, replies) in RecordedReplies.pages(given, at: now, limits: origin.limits) {
             let key = vacancies.key(index, ids)
+            let value = try origin.codec.encode(replies)
             pages.append(ReplyPage(key, replies))
-            records.append(origin.stateRecord(key, try origin.codec.encode(replies)))
+            records.append(origin.stateRecord(key, value))
+            changes.append(ChangelogChange(.replies(key, pages.last), value: value))
         }
         vacancies = ReplyLog().vacancies
-        deleted = prepared.deleted
+        // A new page may have taken the slot of an expired one.
+        deleted = prepared.deleted.filter { key in !pages.contains { $0.key == key } }
+        for key in deleted {
+            if case .replies = key { changes.append(ChangelogChange(.replies(key, nil), value: nil)) }
+        }
         records += deleted.map { origin.stateRecord($0, nil) }
+        for case .elements(let list, let first) in deleted {
+            changes.append(ChangelogChange(.elements(list, first: first, nil), value: nil))
+        }
         for (record, disposition) in prepared.others {
             switch disposition {
             case .turns: break
@@ -116,7 +130,9 @@ package struct BatchOutput: Sendable {
         deadLetters = letters.reasons
         records += letters.records
         guard !records.isEmpty || consumed > 0 else { return }
-        records.append(origin.stateRecord(.progress, try origin.codec.encode(progress)))
+        let value = try origin.codec.encode(progress)
+        records.append(origin.stateRecord(.progress, value))
+        changes.append(ChangelogChange(.progress(progress), value: value))
         var offsets: [TopicPartition: Int64] = [:]
         for (topic, offset) in progress.nextOffsets {
             offsets[TopicPartition(topic: topic, partition: origin.partition)] = offset

@@ -21,7 +21,7 @@ package struct ChangelogReading: Sendable {
     /// The maximum age of the last completed check.
     package let window: Duration
     /// The time of the last completed check. Everything that the changelog contained at that time has been read.
-    private var completeAt: ContinuousClock.Instant
+    package private(set) var completeAt: ContinuousClock.Instant
     /// The checks whose end offsets have not been reached yet, oldest first. Keeping only the latest would not work,
     /// because a reader that is always slightly behind would never complete it.
     private var checks: [(requestedAt: ContinuousClock.Instant, end: Int64)] = []
@@ -34,12 +34,14 @@ package struct ChangelogReading: Sendable {
     /// The number of records that have been read.
     package private(set) var count = 0
 
-    /// Creates the state of a reader that starts at the beginning of the changelog.
+    /// Creates the state of a reader.
     ///
     /// - Parameters:
     ///   - tombstoneRetention: The changelog's `delete.retention.ms`.
-    ///   - start: An instant before the first read.
-    package init(tombstoneRetention: Duration, start: ContinuousClock.Instant) {
+    ///   - start: An instant before the first read, or the instant at which the changelog ended at `offset`.
+    ///   - offset: The first offset to read.
+    package init(tombstoneRetention: Duration, start: ContinuousClock.Instant, offset: Int64 = 0) {
+        next = offset
         window = tombstoneRetention * 9 / 10
         completeAt = start
         nextEndCheck = start + window / ChangelogReading.checksPerWindow
@@ -82,7 +84,7 @@ package struct ChangelogReading: Sendable {
 
 /// A sequence of decoded changelog records.
 package struct ChangelogPage: Sendable {
-    package var items: [RestoredItem] = []
+    package var changes: [ChangelogChange] = []
     /// The number of records in the page. `bytes` is their total size.
     package var count = 0
     package var bytes = 0
@@ -95,7 +97,8 @@ package struct ChangelogPage: Sendable {
 extension Partition {
     /// Applies a page of the changelog to the partition's state.
     package mutating func apply(_ page: ChangelogPage, at now: ContinuousClock.Instant) {
-        for item in page.items { state.restore(item) }
+        // With a local store, a grain stays on disk until the partition's owner needs it.
+        for change in page.changes where state.stored == nil || change.grain == nil { state.restore(change.item) }
         reading?.apply(page, at: now)
     }
 }

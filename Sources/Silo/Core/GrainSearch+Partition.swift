@@ -1,12 +1,15 @@
 import OrchestraCore
 import OrchestraGrains
 import OrchestraRecords
+import OrchestraStateStore
 
 extension GrainSearch {
     private func matches(_ listing: GrainListing) -> Bool {
         (name == nil || name == listing.name) && (statuses.isEmpty || statuses.contains(listing.status))
-            && (owner == nil || owner == listing.owner) && (!awaitsApproval || listing.awaitsApproval)
-            && (since.map { $0 <= listing.at } ?? true)
+            && (owners.isEmpty || owners.contains { $0 == listing.owner })
+            && (!awaitsApproval || listing.awaitsApproval)
+            && (since.map { $0 <= listing.at } ?? true) && (until.map { listing.at < $0 } ?? true)
+            && attributes.allSatisfy { listing.attributes[$0.key]?.hasSameBytes(as: $0.value) == true }
     }
 
     private func matches(_ grain: GrainID, _ place: Place) -> Bool {
@@ -37,7 +40,42 @@ extension GrainSearch {
         return first(of: found)
     }
 
-    private func first(of places: [Place]) -> [Place] { Array(places.sorted(by: isOrdered).prefix(limit)) }
+    /// Returns the first matches among some resident grains.
+    func places(among ids: Set<GrainID>, in state: PartitionState) -> [Place] {
+        first(
+            of: ids.compactMap { grain in
+                guard let listing = state.grains[grain]?.listing, matches(listing) else { return nil }
+                let place = Place(at: listing.at, key: grain.key)
+                return matches(grain, place) ? place : nil
+            })
+    }
+
+    /// Returns the first matches in a local store, without the grains whose latest changes it lacks.
+    func places(in store: StateStore, except changed: Set<GrainID>) throws(StoreError) -> [Place] {
+        var filter = ListingFilter(type: type)
+        (filter.tenant, filter.name, filter.attributes) = (tenant, name, attributes)
+        (filter.awaitsApproval, filter.isOldestFirst) = (awaitsApproval, isOldestFirst)
+        filter.earliest = max(since ?? filter.earliest, isOldestFirst ? after?.at ?? filter.earliest : filter.earliest)
+        if !isOldestFirst, let after { filter.latest = after.at }
+        if let until { filter.latest = min(filter.latest, until - .milliseconds(1)) }
+        func choices(_ values: [String]) -> [String?] { values.isEmpty ? [nil] : Array(Set(values)) }
+        var all: [Place] = []
+        for (status, owner) in choices(statuses).flatMap({ status in choices(owners).map { (status, $0) } }) {
+            var found: [Place] = []
+            (filter.status, filter.owner) = (status, owner)
+            try store.search(filter) { grain, time in
+                // The store orders only by time, so all grains with the time of the last match are needed.
+                guard found.count < limit || found.last?.at == time else { return false }
+                let place = Place(at: time, key: grain.key)
+                if !changed.contains(grain), matches(grain, place) { found.append(place) }
+                return true
+            }
+            all += found
+        }
+        return first(of: all)
+    }
+
+    func first(of places: [Place]) -> [Place] { Array(places.sorted(by: isOrdered).prefix(limit)) }
 }
 
 extension CommittedGrain {

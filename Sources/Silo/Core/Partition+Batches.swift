@@ -132,6 +132,11 @@ extension Partition {
         fileprivate var processedOffsets: [String: Int64]
         fileprivate var suspects: [SuspectInput]
 
+        /// Returns the grains with inputs in the batch that must first be loaded from the local store.
+        func missingGrains(of prepared: PreparedBatch) -> Set<GrainID> {
+            Set(prepared.inputs.indices.lazy.map { prepared.inputs[$0].grain }.filter { !state.isResident($0) })
+        }
+
         /// Returns one job for each grain that has inputs in the batch.
         package func jobs(
             for prepared: PreparedBatch, _ catalog: GrainCatalog, calls: TurnCalls

@@ -14,6 +14,8 @@ extension Partition {
         ///   - lists: The grain's lists, if the query reads one.
         case at(record: GrainStateRecord?, live: (any Grain)?, claim: Int64, lists: ListStore)
         case wait(QueryWait)
+        /// The grain must first be loaded from the local store.
+        case notResident
         case failed(OrchestraError)
     }
 
@@ -40,6 +42,7 @@ extension Partition {
         if request.kind == .read, !hasWaited, committing.contains(request.grain) {
             return wait(request, deadline, for: .commit)
         }
+        guard state.isResident(request.grain) else { return .notResident }
         switch state.grains[request.grain] {
         case .unreadable(let reason): return .failed(GrainJob.quarantined(request.grain, reason))
         case .readable(let record) where record.state != nil:

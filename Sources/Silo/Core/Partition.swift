@@ -308,8 +308,11 @@ package struct Partition: Sendable {
     /// The error with which commands are rejected while ``isOverBudget`` is `true`.
     var overBudget: OrchestraError {
         OrchestraError(
-            .overloaded, "The silo's grain state exceeds its limit of \(limits.maximumSiloStateBytes) bytes.",
-            nextStep: "Raise the limit, shorten the retention of finished workflows, or add silos.")
+            .overloaded,
+            "The silo is full. Its state exceeds the limit of \(limits.maximumSiloStateBytes) bytes, or more than "
+                + "\(limits.maximumMemoryBytes) bytes of it cannot be moved from memory to disk.",
+            nextStep: "Raise silo.disk.limit.bytes, free disk space, add silos, or delete workflows with the command "
+                + "`workflow batch delete`, which works on a full silo.")
     }
 
     // MARK: Commands

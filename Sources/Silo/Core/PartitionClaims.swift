@@ -18,7 +18,7 @@ package import OrchestraRecords
 ///    name. If such a process has a claim, wait for its lease to expire, unless it is known to have exited.
 /// 3. *Claim.* Commit a record with the reserved key `\0claim/<silo>` that contains the silo's transactional id.
 /// 4. *Restore.* Look up the end offset after the claim has committed, and read up to it. If this reveals new claims by
-///    other silos, revoke them too, look up the end offset again, and repeat.
+///    other silos, revoke them too, commit the claim again, and repeat this step.
 /// 5. *Verify* that the silo's own claim still exists, delete the other claims, and start serving.
 ///
 /// # Releasing a partition
@@ -44,6 +44,10 @@ package import OrchestraRecords
 /// revoked separately. A claim can be deleted only by its writer, or by a silo that has revoked it. If a deletion is in
 /// flight while the writer claims again, the deletion is decided before step 5, because step 4 revokes the deleting
 /// silo's claim.
+///
+/// A silo with a local store skips the records that were written while it was the owner (see ``PartitionStorage``).
+/// That can hide another silo's claim, but not the claim under which that silo serves. Step 4 repeats a claim until all
+/// other owners were revoked before it was written, and a checkpoint is always earlier than its owner's revocation.
 ///
 /// Compaction is harmless, because each silo has its own key and no claim replaces that of another silo.
 package struct PartitionClaims: Sendable {

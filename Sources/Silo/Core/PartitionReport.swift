@@ -8,9 +8,9 @@ package struct PartitionReport: Sendable, Equatable, Codable {
     package var isAssigned: Bool
     /// The changelog offset of the silo's claim, if it owns the partition. It increases with each change of owner.
     package var claim: Int64?
-    /// The number of grains in memory.
+    /// The number of grains.
     package var grains: Int
-    /// The size of the partition's state in memory, in bytes.
+    /// The size of the partition's state, in bytes.
     package var stateBytes: Int
     /// The sequence number of the last commit that the silo knows about.
     package var sequence: Int64

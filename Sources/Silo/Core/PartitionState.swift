@@ -2,6 +2,7 @@ import HeapModule
 package import OrchestraCore
 package import OrchestraGrains
 package import OrchestraRecords
+import OrchestraStateStore
 
 /// The last committed state of a grain.
 package enum CommittedGrain: Sendable {
@@ -23,7 +24,12 @@ package struct GrainCommit: Sendable {
 
 /// The committed state of a partition. It equals the result of restoring the changelog, and is never ahead of Kafka.
 package struct PartitionState: Sendable {
+    /// The resident grains. Without a local store, all grains are resident.
     package private(set) var grains: [GrainID: CommittedGrain] = [:]
+    /// The grains that are only in the local store, or `nil` if the partition has no store.
+    package var stored: StoredGrains?
+    /// The grains that are resident although they have no record, because they were deleted or were not found.
+    private var absent: Set<GrainID> = []
     package private(set) var replies = ReplyLog()
     package private(set) var lists = ListStore()
     /// The last committed progress record, or `nil` if no batch has committed yet.
@@ -35,12 +41,16 @@ package struct PartitionState: Sendable {
     /// is cancelled, rescheduled or fired, its old entry stays in the queue. That entry is skipped when it is due.
     private var timers = Heap<TimerEntry>()
     /// The time at which the earliest timer is due.
-    package var nextDue: Timestamp? { timers.min?.dueAt }
+    package var nextDue: Timestamp? { [timers.min?.dueAt, stored?.timerCursor?.due].compactMap(\.self).min() }
     /// The size of the grain records, in bytes.
     private var grainBytes = 0
     private var grainUsage = TenantUsage()
     /// The total size of the grain records, replies and lists, in bytes.
-    package var stateBytes: Int { grainBytes + replies.bytes + lists.bytes }
+    package var stateBytes: Int { grainBytes + replies.bytes + lists.bytes + (stored?.bytes ?? 0) }
+    /// The size of the resident grains and their lists, in bytes.
+    package var residentBytes: Int { grainBytes + lists.bytes + 100 * absent.count }
+    /// The number of grains, including those that are only in the local store.
+    package var grainCount: Int { grains.count + (stored?.count ?? 0) }
     private(set) var live: LiveGrains
     /// The reference point from which the partition's time advances while the wall clock is behind it.
     private var lead: Now?
@@ -55,6 +65,9 @@ package struct PartitionState: Sendable {
         live = LiveGrains(limit: limits.maximumLiveGrains, byteLimit: limits.maximumLiveBytes)
     }
 
+    /// The time for which an expired page of replies waits for a new page to overwrite it.
+    private static let replyDeletionDelay = Duration.seconds(20)
+
     /// The sequence number of the last commit, or 0 before the first.
     package var sequence: Int64 { progress?.sequence ?? 0 }
     /// Returns a grain's version, or 0 if it has no readable record.
@@ -64,7 +77,9 @@ package struct PartitionState: Sendable {
     }
 
     /// Returns the size of a tenant's grains, lists and recorded replies, in bytes.
-    package func usage(of tenant: Tenant) -> Int { grainUsage[tenant] + lists.usage[tenant] + replies.usage[tenant] }
+    package func usage(of tenant: Tenant) -> Int {
+        grainUsage[tenant] + lists.usage[tenant] + replies.usage[tenant] + (stored?.usage[tenant] ?? 0)
+    }
 
     /// Returns whether a grain has readable state.
     package func hasState(_ grain: GrainID) -> Bool {
@@ -73,7 +88,7 @@ package struct PartitionState: Sendable {
     }
 
     /// Whether the partition has neither grains nor progress.
-    package var isEmpty: Bool { grains.isEmpty && progress == nil }
+    package var isEmpty: Bool { grainCount == 0 && progress == nil }
 
     /// Returns an empty state with the same settings.
     package func emptied() -> PartitionState {
@@ -177,11 +192,14 @@ package struct PartitionState: Sendable {
     /// Removes and returns the timers that are due. Pass them to ``reinstate(_:)`` if their batch does not commit.
     package mutating func removeDueTimers(at now: Timestamp, limit: Int) -> [TimerEntry] {
         var due: [TimerEntry] = []
-        while due.count < limit, let nextDue, nextDue <= now, let entry = timers.popMin() {
+        while due.count < limit, let next = timers.min?.dueAt, next <= now, let entry = timers.popMin() {
             if case .replies(let page) = entry.subject {
                 // Expiring a page needs no commit, because a silo that restores the page also finds that it has
                 // expired.
-                if let end = replies.end(of: page), end <= now { replies.forget(page) }
+                guard let end = replies.end(of: page), end <= now else { continue }
+                replies.forget(page)
+                // Replies can contain user data, so the page is deleted unless a new page takes its slot first.
+                timers.insert(TimerEntry(dueAt: now + PartitionState.replyDeletionDelay, subject: .deletion(page)))
             } else if isCurrent(entry) {
                 due.append(entry)
             }
@@ -205,7 +223,7 @@ package struct PartitionState: Sendable {
             addEnd(of: page.key, page.until)
         }
         progress = output.progress
-        reinstate(fired.filter(isCurrent))
+        reinstate(fired.filter { if case .deletion(.replies) = $0.subject { false } else { isCurrent($0) } })
     }
 
     private mutating func apply(_ commit: GrainCommit) {
@@ -224,12 +242,87 @@ package struct PartitionState: Sendable {
         if let timers = commit.record?.timers, !timers.isEmpty { add(timers, of: commit.grain, beyond: known) }
     }
 
+    // MARK: Residency
+
+    /// Returns whether turns and queries can use a grain without reading the local store.
+    package func isResident(_ grain: GrainID) -> Bool {
+        guard let stored else { return true }
+        return grains.index(forKey: grain) != nil || !stored.filter.mayContain(grain) || absent.contains(grain)
+    }
+
+    /// Returns whether the local store has a reminder that is due and that precedes all reminders in memory.
+    package func hasStoredTimers(dueBy now: Timestamp) -> Bool {
+        guard let due = stored?.timerCursor?.due, due <= now else { return false }
+        return timers.min.map { due < $0.dueAt } ?? true
+    }
+
+    /// Makes a grain resident, unless it already is. `items` are its records from the local store.
+    package mutating func load(_ grain: GrainID, _ items: [RestoredItem]) {
+        guard !isResident(grain) else { return }
+        let (count, bytes) = (grains.count, grainBytes + lists.bytes)
+        var loaded: Set<ListID> = []
+        for item in items {
+            restore(item)
+            if case .elements(let list, _, _) = item { loaded.insert(list) }
+        }
+        stored?.add(count: count - grains.count, bytes: bytes - grainBytes - lists.bytes, of: grain)
+        switch grains[grain] {
+        case .readable(let record): add(record.timers, of: grain, beyond: [])
+        case .unreadable: break
+        case nil: absent.insert(grain)
+        }
+        for list in loaded where !isKept(list) { delete(list) }
+    }
+
+    /// Evicts grains until the rest fit into a size. No batch may be running or waiting for a retry.
+    ///
+    /// - Parameters:
+    ///   - bytes: The size to reach.
+    ///   - pinned: The grains that must stay, because the store lacks their changes or they are being loaded.
+    ///   - recent: The grains that are evicted last.
+    ///   - now: The partition's time. A grain with work that is due stays.
+    package mutating func evict(downTo bytes: Int, pinned: Set<GrainID>, recent: Set<GrainID>, at now: Timestamp) {
+        var pinned = pinned
+        for entry in timers.unordered {
+            switch entry.subject {
+            case .timer(let grain, _): if entry.dueAt <= now, isCurrent(entry) { pinned.insert(grain) }
+            case .deletion(.elements(let list, _)): pinned.insert(list.grain)
+            case .deletion, .replies: break
+            }
+        }
+        absent.formIntersection(pinned)
+        var candidates = grains.keys.filter { !pinned.contains($0) }
+        _ = candidates.partition(by: recent.contains)
+        for grain in candidates {
+            guard residentBytes > bytes else { break }
+            evict(grain)
+        }
+        // An entry of an evicted grain would become a duplicate when the grain is loaded again.
+        timers = Heap(timers.unordered.filter { if case .timer = $0.subject { isCurrent($0) } else { true } })
+    }
+
+    private mutating func evict(_ grain: GrainID) {
+        // The lists of an unreadable grain are unknown, so they cannot be evicted with it.
+        guard case .readable(let record) = grains[grain] else { return }
+        let bytes = grainBytes + lists.bytes
+        put(nil, grain)
+        absent.remove(grain)
+        live.remove(grain)
+        for list in record.lists { lists.remove(ListID(grain: grain, name: list.name, life: list.life)) }
+        stored?.add(count: 1, bytes: bytes - grainBytes - lists.bytes, of: grain)
+        stored?.filter.insert(grain)
+        guard knownTypes.contains(grain.type), let due = record.timers.lazy.map(\.dueAt).min() else { return }
+        let cursor = [stored?.timerCursor, TimerCursor(due: due)].compactMap(\.self).min()
+        stored?.timerCursor = cursor
+    }
+
     // MARK: Helpers
 
     private func isCurrent(_ entry: TimerEntry) -> Bool {
         switch entry.subject {
         case .deletion(.elements(let list, let first)): return lists.contains(list, first: first) && !isKept(list)
-        case .deletion, .replies: return false
+        case .deletion(let page): return replies.end(of: page) == nil
+        case .replies: return false
         case .timer(let grain, let name):
             guard case .readable(let record) = grains[grain] else { return false }
             return record.timers.contains { $0.name == name && $0.dueAt == entry.dueAt }
@@ -278,13 +371,14 @@ package struct PartitionState: Sendable {
     private mutating func put(_ value: CommittedGrain?, _ grain: GrainID) -> CommittedGrain? {
         let previous =
             if let value { grains.updateValue(value, forKey: grain) } else { grains.removeValue(forKey: grain) }
+        if stored != nil, value == nil { absent.insert(grain) }
         let growth = PartitionState.size(of: value, grain) - PartitionState.size(of: previous, grain)
         grainBytes += growth
         grainUsage.add(growth, forKey: grain.key)
         return previous
     }
 
-    private static func size(of value: CommittedGrain?, _ grain: GrainID) -> Int {
+    static func size(of value: CommittedGrain?, _ grain: GrainID) -> Int {
         guard case .readable(let record) = value else { return 0 }
         return record.footprint + grain.key.utf8.count
     }

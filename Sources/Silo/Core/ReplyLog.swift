@@ -8,7 +8,7 @@ package import OrchestraRecords
 /// Replies are stored in *pages*. Each commit writes the replies of all its grains to separate changelog records. A
 /// busy grain therefore does not rewrite its old replies with every commit, and replies outlive a deleted grain. A page
 /// expires as a whole, and a later page reuses its key. The changelog thus holds only as many pages as are live at one
-/// time, and needs no tombstones for them.
+/// time. It needs a tombstone only for a page that is not overwritten soon after it has expired.
 ///
 /// The retention of a reply depends on its request id:
 /// - An id that the *caller chose* is retained for ``GrainLimits/requestWindow``. After that, it counts as a new

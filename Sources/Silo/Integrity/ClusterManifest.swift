@@ -40,6 +40,8 @@ package struct ClusterManifest: Sendable, Equatable {
     }
 
     package var layout: Layout?
+    /// Whether the restore of a backup has begun and has not completed.
+    package var isRestoring = false
     package var topics: [String: Topic] = [:]
     /// Every schema that silos have written records with, by id.
     package var schemas: [Int32: RegisteredSchema] = [:]
@@ -53,6 +55,9 @@ package struct ClusterManifest: Sendable, Equatable {
 
     // MARK: Records
 
+    /// The key of the record that exists while a backup is being restored.
+    package static let restoreKey = "restore"
+
     /// Applies one record of the manifest topic. Keys that this version does not know are ignored.
     ///
     /// - Throws: ``OrchestraError`` with `invalidArgument` if the value cannot be decoded.
@@ -64,6 +69,7 @@ package struct ClusterManifest: Sendable, Equatable {
         let kind = key.prefix { $0 != "/" }
         let name = String(key.dropFirst(kind.count + 1))
         switch (kind, Int32(name)) {
+        case (ClusterManifest.restoreKey[...], _): isRestoring = value != nil
         case ("layout", _): layout = try decoded()
         case ("topic", _):
             let topic: Topic? = try decoded()

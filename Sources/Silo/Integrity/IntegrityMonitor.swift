@@ -176,6 +176,11 @@ package final class IntegrityMonitor: Sendable {
     /// - Throws: ``OrchestraError`` with `badConfiguration` if there is damage.
     func requireIntact() async throws -> Int32? {
         let (manifest, snapshot) = try await checkTopics()
+        guard !manifest.isRestoring else {
+            throw OrchestraError(
+                .badConfiguration, "The restore of a backup into this cluster has not completed.",
+                nextStep: "Wait for it to complete. If it was interrupted, restore the backup into new, empty topics.")
+        }
         try await recordTruncations(in: snapshot, manifest)
         if damage == nil { try await checkRegistry() }
         if let damage { throw damage }

@@ -13,6 +13,8 @@ struct BatchExecutor: Sendable {
         case blocked([GrainJob])
         /// No turn has run, because decoding the record at this index needs the registry, which is unreachable.
         case undecoded(Int)
+        /// No turn has run, because these grains must first be loaded from the local store.
+        case notResident(Set<GrainID>)
     }
 
     let context: PartitionContext
@@ -38,6 +40,8 @@ struct BatchExecutor: Sendable {
             }
         }
         prepared.addCallsAndTimers(of: batch)
+        let missing = basis.missingGrains(of: prepared)
+        guard missing.isEmpty else { return .notResident(missing) }
         basis.advance(to: context.clocks.wall())
         var calls = TurnCalls(handler: context.calls, now: context.clocks.monotonic)
         calls.isPoisonMessage = batch.poisonError != nil

@@ -10,11 +10,13 @@ import OrchestraRecords
 /// handles failed transactions.
 final class BatchProcessor: PartitionComponent {
     let host: PartitionHost
+    private let storage: PartitionStorage
     private let batches: BatchExecutor
     /// Whether turns are running, and so can time out.
     private(set) var runsTurns = false
 
-    init(host: PartitionHost) {
+    init(host: PartitionHost, storage: PartitionStorage) {
+        self.storage = storage
         let (context, limits) = (host.context, host.context.origin.limits)
         let turns = TurnExecutor(
             turnTime: limits.turnTime, concurrency: limits.maximumConcurrentTurns, clocks: context.clocks,
@@ -70,6 +72,9 @@ final class BatchProcessor: PartitionComponent {
             partition.requeue(&rest, from: index, at: context.clocks.monotonic())
             requestTick()
             return rest.events.isEmpty && rest.calls.isEmpty ? nil : await runNow(rest, producer)
+        case .notResident(let grains):
+            do { try await storage.load(grains) } catch { return error }
+            return await runNow(batch, producer)
         case .done(.success(let output)): return await commit(output, batch, producer, epoch: epoch)
         // Every record type is registered before a partition is served, so only a bug in Orchestra leads here.
         case .done(.failure(let error)): return .closed("The batch cannot be encoded: \(error)")
@@ -101,6 +106,7 @@ final class BatchProcessor: PartitionComponent {
         }
         try await producer.commit(TransactionBatch(records: [record]))
         partition.state.restore(.progress(progress))
+        storage.didCommit([ChangelogChange(.progress(progress), value: record.value)])
         batch.isSuspect = false
     }
 
@@ -108,6 +114,7 @@ final class BatchProcessor: PartitionComponent {
     private func commit(
         _ output: BatchOutput, _ batch: Batch, _ producer: any TransactionSink, epoch: Int
     ) async -> EventLogError? {
+        let checkpoint = storage.pendingCheckpoint
         if let transaction = output.transaction {
             let start = context.clocks.monotonic()
             partition.committing = output.changed
@@ -138,6 +145,7 @@ final class BatchProcessor: PartitionComponent {
             }
         }
         publish(output, batch)
+        if output.transaction != nil { storage.didCommit(output.changes, after: checkpoint) }
         return nil
     }
 

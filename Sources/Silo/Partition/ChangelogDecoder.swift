@@ -2,7 +2,9 @@ import Logging
 import OrchestraAvro
 import OrchestraCore
 import OrchestraEventLog
+import OrchestraGrains
 import OrchestraRecords
+import OrchestraStateStore
 
 /// Decodes a partition's changelog off the silo's executor.
 struct ChangelogDecoder: Sendable {
@@ -24,25 +26,51 @@ struct ChangelogDecoder: Sendable {
             case .record(let record):
                 (page.next, page.isAtEnd) = (record.offset + 1, false)
                 page.count += 1
-                if let item = try await decode(record) { page.items.append(item) }
+                if let item = try await decode(ChangelogKey(record.key ?? []), record.value, at: record.offset) {
+                    page.changes.append(ChangelogChange(item, value: record.value))
+                }
             }
         }
         return page
     }
 
+    /// Decodes the partition's own records from a local store.
+    func items(of records: [PartitionRecord]) async throws -> [RestoredItem] {
+        var items: [RestoredItem] = []
+        for record in records {
+            if let item = try await decode(ChangelogKey(record.key), record.value, at: record.offset) {
+                items.append(item)
+            }
+        }
+        return items
+    }
+
+    /// Decodes a grain from a local store.
+    func items(of grain: StoredGrain) async throws -> [RestoredItem] {
+        var items: [RestoredItem?] = []
+        if let record = grain.record { items.append(try await decode(.grain(grain.id), record, at: nil)) }
+        for (key, value) in grain.pages {
+            let list = ListID(grain: grain.id, name: key.list.name, life: key.list.life)
+            items.append(try await decode(.elements(list, first: key.first), value, at: nil))
+        }
+        return items.compactMap(\.self)
+    }
+
     /// Decodes a record. Returns `nil` for a record that this version ignores.
-    private func decode(_ record: ConsumedRecord) async throws -> RestoredItem? {
-        let key = ChangelogKey(record.key ?? [])
+    private func decode(_ key: ChangelogKey, _ encoded: Bytes?, at offset: Int64?) async throws -> RestoredItem? {
+        var record: String {
+            offset.map { "\(Topics.state)[\(context.origin.partition)]@\($0)" } ?? "in the local store"
+        }
         switch key {
         case .claim(let silo):
             var claim: PartitionClaim?
-            if let value = record.value { claim = try await own(PartitionClaim.self, value, record) }
-            return .claim(silo: silo, claim, offset: record.offset)
+            if let value = encoded { claim = try await own(PartitionClaim.self, value, record) }
+            return .claim(silo: silo, claim, offset: offset ?? 0)
         case .progress:
-            guard let value = record.value else { return nil }
+            guard let value = encoded else { return nil }
             return .progress(try await own(PartitionProgress.self, value, record))
         case .grain(let grain):
-            guard let value = record.value else { return .grain(grain, nil) }
+            guard let value = encoded else { return .grain(grain, nil) }
             do {
                 return .grain(grain, .readable(try await fetched(GrainStateRecord.self, value)))
             } catch let error as AvroError {
@@ -50,32 +78,32 @@ struct ChangelogDecoder: Sendable {
                 return .grain(grain, .unreadable(reason: "\(error)"))
             }
         case .replies:
-            guard let value = record.value else { return .replies(key, nil) }
+            guard let value = encoded else { return .replies(key, nil) }
             return .replies(key, ReplyPage(key, try await own(RecordedReplies.self, value, record)))
         case .elements(let list, let first):
-            guard let value = record.value else { return .elements(list, first: first, nil) }
+            guard let value = encoded else { return .elements(list, first: first, nil) }
             return .elements(list, first: first, try await own(ListElements.self, value, record).elements)
         case .unknown(let key):
             logger.warning(
                 "Ignoring a changelog key that is unknown to this version",
-                metadata: ["key": "\(String(decoding: key, as: UTF8.self))", "offset": "\(record.offset)"])
+                metadata: ["key": "\(String(decoding: key, as: UTF8.self))", "record": "\(record)"])
             return nil
         }
     }
 
-    private func warn(of grain: GrainID, _ record: ConsumedRecord, _ error: AvroError) {
+    private func warn(of grain: GrainID, _ record: String, _ error: AvroError) {
         logger.error(
             "A grain's state cannot be read. The state is kept unchanged, and calls to the grain fail",
-            metadata: ["grain": "\(grain)", "offset": "\(record.offset)", "error": "\(error)"])
+            metadata: ["grain": "\(grain)", "record": "\(record)", "error": "\(error)"])
     }
 
     /// Decodes one of the partition's own records, without which it cannot be served.
-    private func own<R: AvroRecord>(_: R.Type, _ value: Bytes, _ record: ConsumedRecord) async throws -> R {
+    private func own<R: AvroRecord>(_: R.Type, _ value: Bytes, _ record: @autoclosure () -> String) async throws -> R {
         do {
             return try await fetched(R.self, value)
         } catch let error as AvroError {
             throw OrchestraError(
-                .quarantined, "The record \(record.topicPartition)@\(record.offset) is not a readable \(R.avroName).",
+                .quarantined, "The record \(record()) is not a readable \(R.avroName).",
                 nextStep: "Run a version that can read it.", cause: error)
         }
     }

@@ -6,12 +6,13 @@ import OrchestraGrains
 /// Reads a partition's changelog to its end, and keeps following it while the partition is assigned to another silo.
 final class ChangelogFollower: PartitionComponent {
     let host: PartitionHost
+    let storage: PartitionStorage
     unowned let runtime: PartitionRuntime
     /// The open changelog, until the partition has been restored.
     private(set) var changelog: (any RecordSource)?
 
-    init(host: PartitionHost, runtime: PartitionRuntime) {
-        self.host = host
+    init(host: PartitionHost, storage: PartitionStorage, runtime: PartitionRuntime) {
+        (self.host, self.storage) = (host, storage)
         self.runtime = runtime
     }
 
@@ -44,9 +45,8 @@ final class ChangelogFollower: PartitionComponent {
         return try await context.restoreGate.enter(isUrgent: { [runtime] in
             runtime.assumeIsolated { $0.partition.isAssigned }
         }) {
-            let reading = ChangelogReading(
-                tombstoneRetention: context.tombstoneRetention, start: context.clocks.monotonic())
-            let changelog = try await context.log.openChangelog(of: number)
+            let reading = try await storage.open()
+            let changelog = try await context.log.openChangelog(of: number, at: reading.next)
             self.changelog = changelog
             partition.reading = reading
             try await readAvailable(changelog)
@@ -94,6 +94,7 @@ final class ChangelogFollower: PartitionComponent {
         let decoder = ChangelogDecoder(context: context, logger: logger)
         let page = try await executor.offload { try await decoder.nextPage(of: changelog) }
         partition.apply(page, at: context.clocks.monotonic())
+        try await storage.didRead(page)
         let interval = ChangelogFollower.reportInterval
         if let reading = partition.reading, reading.count / interval > (reading.count - page.count) / interval {
             logger.info(
@@ -142,6 +143,7 @@ final class ChangelogFollower: PartitionComponent {
     private func checkWindow() throws(EventLogError) {
         let now = context.clocks.monotonic()
         guard partition.reading?.isOver(at: now) ?? false else { return }
+        storage.discard(because: "Deletions may have been compacted away before they were read.")
         throw EventLogError(
             kind: .timedOut, name: "_TIMED_OUT",
             message: "Reading the changelog to its end took so long that deletions may have been compacted away.",

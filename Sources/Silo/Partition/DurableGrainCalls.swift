@@ -8,12 +8,13 @@ import OrchestraRecords
 /// Handles calls to the durable grains of a partition.
 final class DurableGrainCalls: PartitionComponent {
     let host: PartitionHost
+    private let storage: PartitionStorage
     private unowned let runtime: PartitionRuntime
     /// The end offsets of the partition's input topics.
     private let inputEnds: CoalescedRead<[String: Int64]>
 
-    init(host: PartitionHost, runtime: PartitionRuntime) {
-        (self.host, self.runtime) = (host, runtime)
+    init(host: PartitionHost, storage: PartitionStorage, runtime: PartitionRuntime) {
+        (self.host, self.storage, self.runtime) = (host, storage, runtime)
         let (topics, log, number) = (host.context.catalog.inputTopics, host.context.log, host.number)
         inputEnds = CoalescedRead(on: host.context.time.executor) {
             var ends: [String: Int64] = [:]
@@ -123,7 +124,17 @@ final class DurableGrainCalls: PartitionComponent {
                 requestTick()
                 try await wait.value()
                 hasWaited = true
+            case .notResident:
+                do {
+                    try await storage.load([request.grain])
+                } catch {
+                    throw OrchestraError(
+                        .unavailable, "Could not load \(request.grain).", nextStep: "Try again.", cause: error)
+                }
+                // The grain may have reminders.
+                requestTick()
             case .at(let record, let live, let claim, let lists):
+                storage.didUse(request.grain)
                 // The records that create the grain may not have been consumed yet. A query from a turn does not wait
                 // for them, because they may be waiting for that turn.
                 if record == nil, !hasReadEnds, request.kind != .read {

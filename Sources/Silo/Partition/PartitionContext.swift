@@ -34,6 +34,8 @@ struct PartitionContext: Sendable {
     var suspectGate: AsyncSemaphore
     /// The blob store that in-memory grains reach through their client.
     var blobStore: (any BlobStore)?
+    /// The silo's local stores, or `nil` if all state stays in memory.
+    var stores: LocalStores?
     /// Limits the rate of restores. If it is `nil`, there is no limit.
     var restoreThrottle: RestoreThrottle?
     /// The executor for turns. If it is `nil`, Swift chooses the executor.

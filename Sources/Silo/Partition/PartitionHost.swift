@@ -17,6 +17,8 @@ final class PartitionHost {
     var partition: Partition
     /// The storage that the running batch has reserved for its tenants.
     var reserved = TenantUsage()
+    /// The number of partitions that share the silo's cache.
+    var servedPartitionCount = 1
     /// Wakes the serving loop.
     let work = AsyncNotification()
     /// Wakes the changelog follower when this silo is assigned the partition, or when a check of its progress is due.

@@ -16,17 +16,19 @@ import OrchestraRecords
 /// Partitions are independent, so each can be started, drained and closed separately.
 ///
 /// The runtime delegates each phase to a component: ``ChangelogFollower``, ``PartitionTakeover`` and
-/// ``BatchProcessor``. ``DurableGrainCalls`` and ``InMemoryGrainCalls`` handle calls.
+/// ``BatchProcessor``. ``DurableGrainCalls`` and ``InMemoryGrainCalls`` handle calls, and ``PartitionStorage`` keeps
+/// the local store.
 actor PartitionRuntime: SiloActor {
     let executor: any SerialExecutor
     let number: Int32
     nonisolated let context: PartitionContext
     private nonisolated let logger: Logger
     private let host: PartitionHost
-    private lazy var follower = ChangelogFollower(host: host, runtime: self)
+    private(set) lazy var storage = PartitionStorage(host: host)
+    private lazy var follower = ChangelogFollower(host: host, storage: storage, runtime: self)
     private lazy var takeover = PartitionTakeover(host: host, follower: follower)
-    private lazy var batches = BatchProcessor(host: host)
-    private lazy var durableCalls = DurableGrainCalls(host: host, runtime: self)
+    private lazy var batches = BatchProcessor(host: host, storage: storage)
+    private lazy var durableCalls = DurableGrainCalls(host: host, storage: storage, runtime: self)
     private lazy var inMemoryCalls = InMemoryGrainCalls(host: host, runtime: self)
     /// Signals that the partition has capacity for more input records.
     private let capacity = AsyncNotification()
@@ -70,7 +72,7 @@ actor PartitionRuntime: SiloActor {
         let (silo, state) = (context.origin.nodeID, partition.state)
         return PartitionReport(
             partition: number, silo: silo, state: "\(lifecycleState)", isAssigned: partition.isAssigned,
-            claim: lifecycleState.isHolding ? state.claims.offset(ofClaimOf: silo) : nil, grains: state.grains.count,
+            claim: lifecycleState.isHolding ? state.claims.offset(ofClaimOf: silo) : nil, grains: state.grainCount,
             stateBytes: state.stateBytes, sequence: state.sequence,
             unread: partition.reading.map(\.unread).flatMap { $0 > 0 ? $0 : nil },
             failure: lifecycleState == .stopped ? partition.failure?.wholeMessage : nil)
@@ -118,6 +120,17 @@ actor PartitionRuntime: SiloActor {
     /// Follows the partition, and serves it once it is assigned to this silo, until it is drained or fails. It returns
     /// after all its resources are closed.
     func run() async {
+        guard context.stores != nil else { return await runLifecycle() }
+        await withDiscardingTaskGroup { group in
+            group.addTask { await self.runStorage() }
+            await runLifecycle()
+            group.cancelAll()
+        }
+    }
+
+    private func runStorage() async { await storage.run() }
+
+    private func runLifecycle() async {
         var directive = transition(.start)
         while true {
             if case .close(let error) = directive { return await close(error) }
@@ -265,6 +278,7 @@ actor PartitionRuntime: SiloActor {
         defer { producer.announce(isBusy: false) }
         while true {
             if Task.isCancelled { drain() }
+            do { try await storage.prepareBatch() } catch { return .failed(error) }
             let next = partition.next(at: now)
             capacity.notify()
             switch next {
@@ -285,14 +299,17 @@ actor PartitionRuntime: SiloActor {
     ///
     /// Code that adds one of these must call ``PartitionComponent/requestTick()``.
     ///
-    /// - Parameter siloBytes: The total size of the state of all partitions that the silo serves or follows.
+    /// - Parameter silo: The totals of all partitions that the silo serves or follows.
     /// - Returns: The latest time for the next tick, or `nil` if none is needed. While a caller is waiting, it is the
     ///   current time, which requests the very next tick.
     @discardableResult
-    func tick(at instant: ContinuousClock.Instant, siloBytes: Int) -> ContinuousClock.Instant? {
+    func tick(at instant: ContinuousClock.Instant, _ silo: SiloUsage) -> ContinuousClock.Instant? {
         batches.abandonOverdueTurns(at: instant)
         let now = Now(instant: instant, wall: context.clocks.wall())
-        let isOverBudget = siloBytes > partition.limits.maximumSiloStateBytes
+        let isOverBudget =
+            silo.stateBytes > partition.limits.maximumSiloStateBytes
+            || silo.pinnedBytes > partition.limits.maximumMemoryBytes
+        host.servedPartitionCount = silo.servedPartitions
         let findings = partition.tick(at: now, isOverBudget: isOverBudget)
         findings.replies.send()
         for turn in findings.inMemoryTurns { inMemoryCalls.begin(turn) }
@@ -300,7 +317,25 @@ actor PartitionRuntime: SiloActor {
         let hasWork = findings.nextWork.map { $0 <= instant } ?? false
         if findings.hasCrossedBudget || hasWork { host.work.notify() }
         if let question = findings.nextEndCheck, question <= instant { host.assignment.notify() }
-        return batches.runsTurns ? instant : findings.next
+        let nextWrite = storage.tick(at: instant)
+        return batches.runsTurns ? instant : .earliest(findings.next, nextWrite)
+    }
+
+    /// Starts no batch before an instant.
+    func pause(until end: ContinuousClock.Instant) {
+        guard partition.isServing else { return }
+        partition.pausedUntil = end
+        batches.requestTick()
+        host.work.notify()
+    }
+
+    /// Adds this partition to the totals of its silo.
+    func adding(to usage: SiloUsage) -> SiloUsage {
+        SiloUsage(
+            stateBytes: usage.stateBytes + partition.state.stateBytes,
+            residentBytes: usage.residentBytes + partition.state.residentBytes,
+            pinnedBytes: usage.pinnedBytes + storage.pinnedBytes,
+            servedPartitions: usage.servedPartitions + (partition.isServing ? 1 : 0))
     }
 
     private func report(_ findings: Partition.TickResult, isOverBudget: Bool) {
@@ -344,6 +379,16 @@ actor PartitionRuntime: SiloActor {
             logger.debug("Released the partition")
         }
     }
+}
+
+/// The totals of all partitions that a silo serves or follows. Sizes are in bytes.
+struct SiloUsage: Sendable {
+    var stateBytes = 0
+    /// The size of the grains in memory.
+    var residentBytes = 0
+    /// The size of the state that cannot be evicted from memory.
+    var pinnedBytes = 0
+    var servedPartitions = 0
 }
 
 extension EventLogError {

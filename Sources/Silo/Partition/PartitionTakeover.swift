@@ -19,6 +19,8 @@ final class PartitionTakeover: PartitionComponent {
     /// Whether this process has tried to commit a claim. Until then, a claim under this silo's name may belong to
     /// another process and must not be deleted.
     private var hasClaimed = false
+    /// The encoded claim of the current takeover.
+    private var encodedClaim: Bytes?
 
     init(host: PartitionHost, follower: ChangelogFollower) {
         self.host = host
@@ -140,7 +142,8 @@ final class PartitionTakeover: PartitionComponent {
             silo: context.origin.nodeID, generation: context.generation, transactionalId: context.transactionalID,
             claimedAt: context.clocks.wall(), position: position, crashCount: crashCount)
         do {
-            try await commitClaims([claim.silo: try context.origin.codec.encode(claim)], producer)
+            encodedClaim = try context.origin.codec.encode(claim)
+            try await commitOwnClaim(producer)
             return .claimed
         } catch let error as EventLogError {
             logger.log(
@@ -150,6 +153,10 @@ final class PartitionTakeover: PartitionComponent {
             return .contradiction(
                 OrchestraError(.internalError, "The claim on partition \(number) cannot be encoded.", cause: error))
         }
+    }
+
+    private func commitOwnClaim(_ producer: any TransactionSink) async throws(EventLogError) {
+        try await commitClaims([context.origin.nodeID: encodedClaim], producer)
     }
 
     /// Commits encoded claims by silo name. A `nil` value deletes the silo's claim.
@@ -173,6 +180,7 @@ final class PartitionTakeover: PartitionComponent {
     /// Discards the partition's state, and closes its changelog and its producer.
     func release() async {
         hasClaimed = false
+        await follower.storage.close()
         var state = partition.forget()
         await state.change(beside: executor) { $0 = $0.emptied() }
         await follower.close()
@@ -188,6 +196,8 @@ final class PartitionTakeover: PartitionComponent {
             try await follower.readToEnd(changelog)
             while !previousOwners.isEmpty {
                 _ = try await fencePreviousOwners(while: { true })
+                // A revoked silo may have a checkpoint after the claim, and would then never read that claim.
+                try await commitOwnClaim(producer)
                 try await follower.readToEnd(changelog)
             }
             try await waitForPreviousLeases()
@@ -198,7 +208,7 @@ final class PartitionTakeover: PartitionComponent {
             context.metrics.restoredRecords.increment(by: Int64(records))
             context.metrics.restoreTime.recordNanoseconds(duration.nanoseconds)
             let (grains, bytes, sequence) = (
-                partition.state.grains.count, partition.state.stateBytes, partition.state.sequence
+                partition.state.grainCount, partition.state.stateBytes, partition.state.sequence
             )
             logger.log(
                 level: duration > .seconds(1) ? .info : .debug, "Restored the partition",
@@ -231,6 +241,7 @@ final class PartitionTakeover: PartitionComponent {
         guard !deleted.isEmpty else { return }
         try await commitClaims(
             Dictionary(uniqueKeysWithValues: deleted.map { ($0, nil as Bytes?) }), producer)
+        follower.storage.didCommit(deleted.map { ChangelogChange(.claim(silo: $0, nil, offset: 0), value: nil) })
     }
 
     /// Builds the partition's derived state and input positions from the restored changelog.
@@ -243,6 +254,7 @@ final class PartitionTakeover: PartitionComponent {
             watermarks[topic] = try await context.log.watermarks(of: place(in: topic))
         }
         let records = partition.reading?.count ?? 0
+        try await follower.storage.finishRestore()
         var restored = partition.takeState()
         let resumed = manifest.resume(
             partition: number, offsets: restored.progress?.nextOffsets, resets: restored.progress?.inputResets ?? [:],

@@ -57,7 +57,7 @@ actor Heartbeats: SiloActor {
         self.livenessDidChange = livenessDidChange
         silo = configuration.nodeID
         generation = configuration.generation
-        headers = ClusterMark.headers(of: configuration.kafka.names)
+        headers = ClusterMark.headers(of: configuration.kafka.names, newest: configuration.newestDataVersion)
         interval = configuration.heartbeatInterval
         clocks = configuration.clocks
         self.sink = sink

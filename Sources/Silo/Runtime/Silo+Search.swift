@@ -47,6 +47,11 @@ extension Silo {
             found.partitions.insert(runtime.number)
             places = first
         }
+        guard let query = wanted.query else {
+            if await isFull { found.hasFullSilo = true }
+            found.grains = places.map { FoundGrains.Element(place: $0) }
+            return found
+        }
         let end = configuration.clocks.monotonic() + timeLeft
         var bytes = 0
         for place in places where found.cutAfter == nil {
@@ -54,7 +59,7 @@ extension Silo {
                 continue
             }
             let request = GrainCallRequest(
-                requestID: "list", grain: grain, kind: .query, method: wanted.query, payload: Bytes("{}".utf8),
+                requestID: "list", grain: grain, kind: .query, method: query, payload: Bytes("{}".utf8),
                 timeLeft: max(end - configuration.clocks.monotonic(), .milliseconds(1)))
             var reply: String?
             do throws(OrchestraError) {
@@ -75,7 +80,9 @@ extension Silo {
 extension PartitionRuntime {
     /// Returns the first matches among this partition's grains and `earlier`, or `nil` if the partition is not being
     /// served.
-    fileprivate func places(_ wanted: GrainSearch, besides earlier: [GrainSearch.Place]) -> [GrainSearch.Place]? {
-        partition.isServing ? wanted.places(in: partition.state, besides: earlier) : nil
+    fileprivate func places(_ wanted: GrainSearch, besides earlier: [GrainSearch.Place]) async -> [GrainSearch.Place]? {
+        guard partition.isServing else { return nil }
+        guard partition.state.stored != nil else { return wanted.places(in: partition.state, besides: earlier) }
+        return await storage.search(wanted).map { wanted.first(of: earlier + $0) }
     }
 }

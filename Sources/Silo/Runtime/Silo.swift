@@ -36,6 +36,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
     private var view: SiloView?
     /// The error that keeps the silo from running.
     private var failure: OrchestraError?
+    private var newestDataVersion = CompatibilityVersion.current
     /// The time for which the changelogs keep tombstones.
     private var tombstoneRetention = Topics.tombstoneRetention
     /// The partition counts of the external topics that the application publishes to, as of the start.
@@ -196,12 +197,14 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
     private func prepare(_ log: any SiloLog) async throws {
         let specifications = Topics.specifications(
             partitionCount: configuration.partitionCount, replicationFactor: configuration.replicationFactor,
-            streams: catalog.streamTopics)
+            streams: catalog.streamTopics, purgeTime: configuration.purgeTime ?? Topics.defaultPurgeTime)
         let topics = specifications.map(\.name)
         let names = configuration.kafka.names
         var counts = try await log.partitionCounts(of: topics)
         // Check that the topics belong to this cluster before writing anything.
-        if counts[Topics.silos] != nil { try await checkOwner(log) }
+        if counts[Topics.silos] != nil {
+            newestDataVersion = try await log.checkOwner(configuration.kafka, logger: logger)
+        }
         let isEstablished = try await monitor?.requireIntact() == configuration.partitionCount
         let missing = specifications.filter { counts[$0.name] == nil }
         if !missing.isEmpty {
@@ -215,58 +218,37 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
         }
         try Topics.check(counts, topics: topics, partitionCount: configuration.partitionCount, names: names)
         externalTopics = try await log.prepareExternalTopics(configuration, streams: catalog.streamTopics)
-        let settings = try await changelogSettings(log)
+        let settings = try await log.changelogSettings(logger: logger)
         tombstoneRetention = try Topics.tombstoneRetention(in: settings)
         let replication = try await log.replication()
         if let risk = Topics.risk(replication, of: topics, settings, names: names) {
             logger.warning("\(risk.message)", metadata: ["next": "\(risk.nextStep ?? "")"])
+        }
+        if configuration.purgeTime != nil {
+            await log.checkPurgeSettings(of: specifications.filter { !missing.contains($0) }, names, logger: logger)
         }
         try await Silo.registerSchemas(catalog, codec)
         try await monitor?.recordStart(partitionCount: configuration.partitionCount)
         logger.info("Topics and schemas are ready", metadata: ["topics": "\(topics.count)"])
     }
 
-    @concurrent private nonisolated func checkOwner(_ log: any SiloLog) async throws {
-        let heartbeats = try await log.openHeartbeats()
-        do {
-            try await ClusterMark.check(configuration.kafka) { () async throws(EventLogError) in
-                try await heartbeats.next(maximumRecords: 100)
-            }
-        } catch {
-            await heartbeats.close()
-            throw error
-        }
-        await heartbeats.close()
-    }
-
-    /// Reads the changelog's settings, which can differ from the defaults if the topic was created externally.
-    private func changelogSettings(_ log: any SiloLog) async throws -> [String: String] {
-        do throws(EventLogError) {
-            return try await log.configuration(
-                of: Topics.state, [Topics.tombstoneRetentionName, Topics.minimumReplicasName])
-        } catch {
-            guard error.kind == .fatal else { throw error }
-            // The most likely cause is that this user may not describe the topic's configuration.
-            logger.warning(
-                "Could not read the changelog's tombstone retention",
-                metadata: ["assumed": "\(Topics.tombstoneRetention)", "error": "\(error)"])
-            return [:]
-        }
-    }
-
     /// Registers every record that a silo writes or reads.
     ///
     /// - Throws: ``OrchestraError`` with the registry's message if a change is incompatible.
     @concurrent package static func registerSchemas(_ catalog: GrainCatalog, _ codec: any RecordCoding) async throws {
+        try await registerChangelogSchemas(codec)
+        try await codec.register(DeadLetter.self, subject: "\(Topics.deadLetters)-value")
+        try await codec.register(GrainCommandRecord.self, subject: "\(Topics.commands)-value")
+        try await codec.register(SiloHeartbeat.self, subject: "\(Topics.silos)-value")
+        try await catalog.register(with: codec)
+    }
+
+    @concurrent package static func registerChangelogSchemas(_ codec: any RecordCoding) async throws {
         try await codec.register(GrainStateRecord.self, subject: "\(Topics.state)-\(GrainStateRecord.avroName)")
         try await codec.register(PartitionClaim.self, subject: "\(Topics.state)-\(PartitionClaim.avroName)")
         try await codec.register(PartitionProgress.self, subject: "\(Topics.state)-\(PartitionProgress.avroName)")
         try await codec.register(ListElements.self, subject: "\(Topics.state)-\(ListElements.avroName)")
         try await codec.register(RecordedReplies.self, subject: "\(Topics.state)-\(RecordedReplies.avroName)")
-        try await codec.register(DeadLetter.self, subject: "\(Topics.deadLetters)-value")
-        try await codec.register(GrainCommandRecord.self, subject: "\(Topics.commands)-value")
-        try await codec.register(SiloHeartbeat.self, subject: "\(Topics.silos)-value")
-        try await catalog.register(with: codec)
     }
 
     // MARK: Serving
@@ -321,6 +303,14 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
                 : nil,
             taskExecutor: configuration.taskExecutor,
             logger: logger)
+        context.stores = configuration.stores
+        if let monitor {
+            context.stores?.identity = {
+                monitor.status.manifest?.topics[Topics.state].flatMap { topic in
+                    topic.id.map { "\($0)/\(topic.acceptedAt)" }
+                }
+            }
+        }
         context.blobStore = configuration.blobStore
         context.origin.serviceIdentity = configuration.serviceIdentity
         context.tenantUsage = { [weak self] tenant in
@@ -339,6 +329,14 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
         }
     }
 
+    private func deleteUnusedStores() async {
+        await configuration.stores?.deleteUnused(
+            partitionCount: configuration.partitionCount, clocks: configuration.clocks, on: executor
+        ) {
+            Set(runtimes.map(\.number))
+        }
+    }
+
     /// Runs partitions until the silo is shut down and has released all of them.
     private func serve(
         _ log: any SiloLog, until shutdown: @escaping @Sendable () async throws -> Void
@@ -349,8 +347,10 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
         let sharedProducer = makeSharedProducer(log, groupOffsets)
         let time = TimeKeeper(tick: configuration.tick, clocks: configuration.clocks, on: executor)
         let lease = ServingLease(clocks: configuration.clocks, time: time)
+        var announced = configuration
+        announced.newestDataVersion = newestDataVersion
         let heartbeats = Heartbeats(
-            configuration, sink: sharedProducer.makeSink(),
+            announced, sink: sharedProducer.makeSink(),
             open: { () async throws(EventLogError) in try await log.openHeartbeats() }, codec: codec, lease: lease,
             logger: logger, superseded: { sharedProducer.assumeIsolated { $0.supersede() } },
             livenessDidChange: { time.assumeIsolated { $0.requestReconcile() } })
@@ -372,6 +372,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
             group.addTask(priority: .high) { await heartbeats.run() }
             group.addTask { await groupOffsets.run() }
             group.addTask { await self.reportReadiness() }
+            if configuration.stores != nil { group.addTask { await self.deleteUnusedStores() } }
             if let kafka = log as? KafkaSiloLog {
                 group.addTask { await sharedProducer.followPartitionCounts { try await kafka.describe($0) } }
             }
@@ -540,6 +541,20 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
         return partitions
     }
 
+    /// Pauses batches. A silo that cannot be reached is skipped, because a backup verifies its cut anyway.
+    private func pause(_ pause: PauseRequest, _ partitions: SiloPartitions) async throws(OrchestraError) {
+        let end = configuration.clocks.monotonic() + .milliseconds(min(max(pause.milliseconds, 0), 3_000))
+        for runtime in runtimes { await runtime.pause(until: end) }
+        guard pause.isEverywhere, let network else { return }
+        var forwarded = pause
+        forwarded.isEverywhere = false
+        let request = try SiloMessage.pause(forwarded).request(timeLeft: .milliseconds(500))
+        let others = await partitions.otherSilos
+        await withDiscardingTaskGroup { group in
+            for silo in others { group.addTask { _ = try? await network.send(request, to: silo) } }
+        }
+    }
+
     private func answer(
         _ request: GrainCallRequest, _ message: SiloMessage, _ partitions: SiloPartitions
     ) async throws(OrchestraError) -> GrainCallReply {
@@ -551,6 +566,9 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
             return try await executor.offload { () async throws(OrchestraError) in
                 try await self.search(wanted, request, partitions)
             }
+        case .pause(let pause):
+            try await self.pause(pause, partitions)
+            return GrainCallReply(version: 0, payload: [])
         case .drain(let silo):
             if silo != configuration.nodeID {
                 let silos = view?.silos.map(\.id) ?? []

@@ -37,6 +37,12 @@ package struct SiloConfiguration: Sendable {
     /// The time that a stopping silo waits for other silos to take over its partitions. The default is 6 seconds.
     package var handoffTimeout = Duration.seconds(6)
     package var limits = GrainLimits()
+    /// The silo's local stores. Without them, which is the default, all state stays in memory.
+    package var stores: LocalStores?
+    /// The time within which deleted data must leave the topics, or `nil` if the operator has not set one.
+    package var purgeTime: Duration?
+    /// The newest data version that any silo of the cluster has used, as far as this silo knows.
+    var newestDataVersion = CompatibilityVersion.current
     /// The identity of work that a record from another Kafka producer starts. The default is the user `kafka` without
     /// groups.
     package var serviceIdentity = Caller.service("kafka")

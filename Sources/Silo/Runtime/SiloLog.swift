@@ -53,8 +53,8 @@ package protocol SiloLog: Sendable {
     func openHeartbeats() async throws(EventLogError) -> any RecordSource
     /// Commits input offsets to the silos' consumer group.
     func commitOffsets(_ offsets: [TopicPartition: Int64]) async throws(EventLogError)
-    /// Reads a changelog from its beginning.
-    func openChangelog(of partition: Int32) async throws(EventLogError) -> any RecordSource
+    /// Reads a changelog from an offset, or from its beginning if the offset is 0.
+    func openChangelog(of partition: Int32, at offset: Int64) async throws(EventLogError) -> any RecordSource
     /// Reads input topics from the given offsets.
     func openInputs(at offsets: [TopicPartition: Int64]) async throws(EventLogError) -> any RecordSource
     /// Returns the first offset and the end offset of a partition.
@@ -118,8 +118,10 @@ struct KafkaSiloLog: SiloLog {
         try await groupOffsets.commit(offsets, timeout: .seconds(3))
     }
 
-    func openChangelog(of partition: Int32) async throws(EventLogError) -> any RecordSource {
-        try await changelogs.open([TopicPartition(topic: Topics.state, partition: partition): .beginning])
+    func openChangelog(of partition: Int32, at offset: Int64) async throws(EventLogError) -> any RecordSource {
+        try await changelogs.open([
+            TopicPartition(topic: Topics.state, partition: partition): offset == 0 ? .beginning : .offset(offset)
+        ])
     }
 
     func openInputs(at offsets: [TopicPartition: Int64]) async throws(EventLogError) -> any RecordSource {

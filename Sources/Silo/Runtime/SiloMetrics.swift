@@ -15,5 +15,7 @@ struct SiloMetrics: Sendable {
     let commitTime = Timer(label: "orchestra_silo_commit_time")
     let restoreTime = Timer(label: "orchestra_silo_restore_time")
     let restoredRecords = Counter(label: "orchestra_silo_restored_records_total")
+    let loadedGrains = Counter(label: "orchestra_silo_loaded_grains_total")
+    let cacheBytes = Gauge(label: "orchestra_silo_cache_bytes")
     let stateBytes = Gauge(label: "orchestra_silo_state_bytes")
 }

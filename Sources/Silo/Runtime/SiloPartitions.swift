@@ -205,11 +205,12 @@ actor SiloPartitions: SiloActor {
     /// - Returns: The latest time for the next tick, or `nil` if none is needed.
     func tick(at instant: ContinuousClock.Instant) -> ContinuousClock.Instant? {
         let runtimes = runtimes
-        let bytes = runtimes.reduce(0) { sum, runtime in sum + runtime.assumeIsolated { $0.partition.state.stateBytes }
-        }
-        metrics.stateBytes.record(bytes)
+        var usage = SiloUsage()
+        for runtime in runtimes { usage = runtime.assumeIsolated { [usage] in $0.adding(to: usage) } }
+        metrics.stateBytes.record(usage.stateBytes)
+        metrics.cacheBytes.record(usage.residentBytes)
         return runtimes.reduce(nil) { next, runtime in
-            .earliest(next, runtime.assumeIsolated { $0.tick(at: instant, siloBytes: bytes) })
+            .earliest(next, runtime.assumeIsolated { [usage] in $0.tick(at: instant, usage) })
         }
     }
 

@@ -75,25 +75,67 @@ extension Topics {
             nextStep: "Set \(minimumReplicasName) to 2 in Kafka for topics with 3 replicas.")
     }
 
+    /// The default time within which deleted data leaves the topics. It lets dead letters stay for 30 days.
+    package static let defaultPurgeTime = Duration.days(90)
+    package static let minimumCompactionLagName = "min.compaction.lag.ms"
+    package static let maximumCompactionLagName = "max.compaction.lag.ms"
+
+    /// Returns a warning if an existing topic keeps deleted data for longer than a new one would.
+    ///
+    /// - Parameter actual: The topic's current settings.
+    package static func purgeRisk(of topic: TopicSpecification, actual: [String: String], names: ClusterNames)
+        -> OrchestraError?
+    {
+        let excessive = purgeSettings.sorted().compactMap { name -> String? in
+            guard let limit = topic.configuration[name].flatMap({ Int64($0) }),
+                let value = actual[name].flatMap({ Int64($0) }),
+                value < 0 || value > limit
+            else { return nil }
+            return "\(name)=\(limit)"
+        }
+        guard !excessive.isEmpty else { return nil }
+        let name = names.kafkaName(of: topic.name)
+        return OrchestraError(
+            .badConfiguration, "The topic \(name) can keep deleted data for longer than data.purge.time.",
+            nextStep: "Run kafka-configs.sh --alter --topic \(name) --add-config \(excessive.joined(separator: ","))")
+    }
+
+    /// The topic settings that determine how long deleted data remains.
+    static let purgeSettings: Set<String> = [
+        "retention.ms", "segment.ms", maximumCompactionLagName, tombstoneRetentionName,
+    ]
+
     /// Returns the settings with which missing topics are created.
     ///
     /// - Parameters:
     ///   - partitionCount: The cluster's number of partitions, which is the same for every topic.
     ///   - replicationFactor: The number of replicas of each partition, or -1 for the broker's default.
     ///   - streams: The topics of the application's own streams.
+    ///   - purgeTime: The time within which deleted data must leave the topics.
     package static func specifications(
-        partitionCount: Int32, replicationFactor: Int16 = 1, streams: Set<String> = []
+        partitionCount: Int32, replicationFactor: Int16 = 1, streams: Set<String> = [],
+        purgeTime: Duration = defaultPurgeTime
     ) -> [TopicSpecification] {
         let day: Int64 = 86_400_000
         let size = String(maximumMessageSize)
-        let events = ["cleanup.policy": "delete", "retention.ms": String(7 * day), "max.message.bytes": size]
+        let purge = purgeTime.wholeMilliseconds
+        // Kafka removes data only from closed segments, so a record can stay for the retention plus one segment.
+        func expiring(after retention: Int64) -> [String: String] {
+            [
+                "cleanup.policy": "delete", "retention.ms": String(min(retention, purge / 3)),
+                "segment.ms": String(min(day, purge / 6)), "max.message.bytes": size,
+            ]
+        }
+        let (events, letters) = (expiring(after: 7 * day), expiring(after: 30 * day))
         // Small segments let compaction remove overwritten records sooner.
         let changelog = [
-            "cleanup.policy": "compact", "segment.bytes": String(16 << 20), "segment.ms": String(day / 4),
-            "min.cleanable.dirty.ratio": "0.3", "min.compaction.lag.ms": "60000",
-            tombstoneRetentionName: String(tombstoneRetention.wholeMilliseconds), "max.message.bytes": size,
+            "cleanup.policy": "compact", "segment.bytes": String(16 << 20),
+            "segment.ms": String(min(day / 4, purge / 6)),
+            "min.cleanable.dirty.ratio": "0.3", minimumCompactionLagName: String(min(60_000, purge / 10)),
+            maximumCompactionLagName: String(purge / 6),
+            tombstoneRetentionName: String(min(tombstoneRetention.wholeMilliseconds, purge / 3)),
+            "max.message.bytes": size,
         ]
-        let letters = ["cleanup.policy": "delete", "retention.ms": String(30 * day), "max.message.bytes": size]
         let heartbeats = [
             "cleanup.policy": "compact", "segment.bytes": String(1 << 20), "segment.ms": "600000",
             "min.cleanable.dirty.ratio": "0.3", tombstoneRetentionName: String(day),

@@ -1,4 +1,5 @@
 package import NIOCore
+import OrchestraCore
 
 /// The purpose of a connection. Each pair of nodes has one connection for gossip and one for calls.
 package enum ConnectionPurpose: UInt8, Sendable, Hashable, CaseIterable, CustomStringConvertible {
@@ -32,8 +33,10 @@ package enum ConnectionPurpose: UInt8, Sendable, Hashable, CaseIterable, CustomS
 ///
 /// Trailing bytes are ignored so that later versions can add fields, but the proofs still cover them.
 package struct Hello: Sendable, Hashable {
-    /// The protocol versions that this build supports.
-    package static let supportedVersions: ClosedRange<UInt16> = 1...1
+    /// The protocol versions that this build supports. The ranges of adjacent releases overlap.
+    package static var supportedVersions: ClosedRange<UInt16> {
+        UInt16(max(CompatibilityVersion.current - 1, 1))...UInt16(CompatibilityVersion.current)
+    }
     package static let nonceLength = 32
     private static let magic: UInt32 = 0x4F52_4348
 

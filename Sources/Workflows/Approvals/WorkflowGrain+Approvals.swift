@@ -87,9 +87,11 @@ extension WorkflowGrain {
         else { throw try await notPendingError(of: decide, turn) }
         var decision = decide.decision
         if caller.isRestricted {
-            try check(caller, mayDecide: request, waiting, approving: decision.isApproved)
+            let linked = try await turn.workflows.observer?.linkedUsers(of: identity().requesters, &turn) ?? []
+            try check(caller, mayDecide: request, waiting, with: decide, linkedUsers: linked)
         }
         (decision.decidedBy, decision.timedOut) = (caller.isRestricted ? caller.user : decision.decidedBy, nil)
+        if decision.note != nil || decision.edited != nil { try recordInput(from: caller) }
         try await completeStep(decide.step, ofKind: [.approval], .success(try Payload(decision)), &turn)
         let details = [
             "approval": "\(turn.key)/\(decide.step)", "decision": decision.isApproved ? "approve" : "reject",
@@ -102,7 +104,8 @@ extension WorkflowGrain {
     }
 
     private func check(
-        _ caller: Caller, mayDecide request: StepRequest, _ waiting: PendingStep, approving isApproved: Bool
+        _ caller: Caller, mayDecide request: StepRequest, _ waiting: PendingStep, with decide: SubmitApproval,
+        linkedUsers: Set<String>
     ) throws(OrchestraError) {
         let (requester, rule) = (try identity(), request.approval?.rule ?? .requesterMayReject)
         if rule == .requesterOnly, requester.isRestricted {
@@ -117,8 +120,12 @@ extension WorkflowGrain {
             let groups = caller.groups.isEmpty ? "no group" : caller.groups.sorted().joined(separator: ", ")
             throw OrchestraError(.forbidden, "This request is for the group \(group), and you belong to \(groups).")
         }
-        guard let person = caller.requesterID, requester.requesters.contains(person) else { return }
-        guard rule == .requesterMayApprove || rule == .requesterMayReject && !isApproved else {
+        // The other requesters of a direct caller are the same person's linked accounts.
+        let accounts = caller.isDirect ? caller.requesters : Set([caller.requesterID].compactMap(\.self))
+        guard !accounts.isDisjoint(with: requester.requesters.union(linkedUsers)) else { return }
+        let isApproved = decide.decision.isApproved
+        let isAllowed = rule == .requesterMayApprove || rule == .requesterMayReject && !isApproved
+        guard isAllowed, decide.excludesRequester != true else {
             throw OrchestraError(
                 .forbidden, "You requested this action, so you cannot \(isApproved ? "approve" : "decide") it.",
                 nextStep: "Ask another member of the group \(group).")
@@ -143,7 +150,9 @@ extension WorkflowGrain {
         guard name == nil else {
             return OrchestraError(.conflict, "The workflow is no longer waiting for this decision.")
         }
-        return OrchestraError(.notFound, "The workflow \"\(turn.key)\" has no approval request \(decide.step).")
+        return OrchestraError(
+            .notFound, "The workflow \"\(turn.key)\" has no approval request \(decide.step).",
+            nextStep: "Check the id. The request may also have been decided in an earlier turn of a conversation.")
     }
 }
 

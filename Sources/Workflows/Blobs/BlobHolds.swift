@@ -45,9 +45,9 @@ extension Turn {
         removeAll(from: BlobHolds.list)
     }
 
-    /// Adds a permanent reference to each blob whose id occurs in the text.
-    package mutating func holdBlobsPermanently(in text: String) throws {
-        for id in BlobID.all(in: Array(text.utf8)) { try countReference(to: id, 1) }
+    /// Adds or removes a reference to each blob whose id occurs in the text.
+    package mutating func countReferences(toBlobsIn text: String, by change: Int) throws {
+        for id in BlobID.all(in: Array(text.utf8)) { try countReference(to: id, change) }
     }
 
     private mutating func countReference(to id: String, _ change: Int) throws {

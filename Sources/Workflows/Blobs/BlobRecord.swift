@@ -39,6 +39,9 @@ package struct BlobRecord: Grain, Codable {
 
     package init() {}
 
+    /// The blob's key in the store and whether anything refers to it, or `nil` if the blob has expired.
+    package var storedObject: (key: String, isReferenced: Bool)? { contents.map { ($0.objectKey, references > 0) } }
+
     /// Keeps the blob for at least another grace period. With `info`, it creates the blob if necessary.
     struct Reserve: GrainCommand {
         typealias Reply = Contents?

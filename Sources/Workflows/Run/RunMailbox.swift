@@ -32,6 +32,7 @@ struct RunProgress: Sendable {
 struct RunMetadata: Sendable {
     var customStatus: String?
     var queryValues: [String: String]?
+    var searchAttributes: [String: String]?
     var priority: Scheduling.Priority?
     var fairnessKey: String?
 }

@@ -44,7 +44,7 @@ extension WorkflowGrain {
         }
         if state.execution.suspension != nil {
             guard isCheck else { return try scheduleCheck(&turn) }
-            state.execution.suspension = nil
+            (state.execution.suspension, isRetryingSuspension) = (nil, true)
         }
         if try suspendIfOverQuota(&turn) { return }
         guard let run = try await currentRun(delivering: events, &turn) else { return try scheduleCheck(&turn) }
@@ -80,11 +80,13 @@ extension WorkflowGrain {
                 run.deliver(try record(results, &turn))
                 return try scheduleCheck(&turn)
             case .waiting, .ended:
+                isRetryingSuspension = false
                 if !hasMore { state.execution.settledEvents = state.execution.eventCount + 1 }
                 (state.execution.checks, state.execution.longRuns, run.isKnownToTakeLong) = (0, 0, false)
                 if results.isEmpty, !hasMore {
                     state.execution.checkAt = nil
                     guard let signal = try nextUnreadSignal(turn) else { return try scheduleCheck(&turn) }
+                    turn.identity = try identity()
                     results = [.completion(signal)]
                 }
             }
@@ -99,6 +101,7 @@ extension WorkflowGrain {
     private mutating func apply(_ metadata: RunMetadata, _ turn: inout Turn) {
         if let status = metadata.customStatus { state.execution.customStatus = status.truncated(toBytes: 1_000) }
         state.queryValues = metadata.queryValues ?? state.queryValues
+        state.searchAttributes = metadata.searchAttributes ?? state.searchAttributes
         state.priority = metadata.priority?.rawValue ?? state.priority
         state.fairnessKey = metadata.fairnessKey ?? state.fairnessKey
         turn.childScheduling = (state.priority, state.fairnessKey)
@@ -139,6 +142,9 @@ extension WorkflowGrain {
         for completion in recorded.lazy.compactMap(\.completion) {
             guard let step = pendingSteps.remove(named: completion.step) else { continue }
             trace(step, error: completion.failure?.code, turn)
+            if step.kind == .approval, let decision: Approval = try? completion.decoded() {
+                try notify(.decided(decision), of: step, &turn)
+            }
         }
         return recorded
     }

@@ -10,7 +10,7 @@ extension WorkflowGrain {
     /// The sender of a start event has already received a successful response. If the event became a dead letter, the
     /// sender would hold an id that is never found.
     mutating func startOrFail(_ event: WorkflowStartEvent, _ turn: inout Turn) async throws {
-        guard turn.isNew else { return try await start(event, &turn) }
+        guard isVacant, !repeatsDeletedStart(event) else { return try await start(event, &turn) }
         if let rejection = turn.calls?.rejection { return try await fail(event, rejection, &turn) }
         // A gateway checks the quota first, but several starts can pass that check at the same time.
         if event.parent == nil, let refusal = turn.quotaRefusal { return try await fail(event, refusal, &turn) }

@@ -29,7 +29,7 @@ extension WorkflowGrain {
         let signals = WorkflowGrain.receivedSignals(in: entries, except: Set(known.map(\.step)))
         try abandonSteps("The parent workflow was reset.", &turn)
         try releasePermit(&turn)
-        state.queryValues = [:]
+        (state.queryValues, isRetryingSuspension) = ([:], false)
         if state.status != .running { (function.parent, state.finishedAt, state.output) = (nil, nil, nil) }
         turn.cancelReminder(WorkflowGrain.retentionReminder)
         if state.status == .running { traceEnd(turn) }
@@ -71,6 +71,7 @@ extension WorkflowGrain {
         let function = state.execution
         if function.cancelledAt != nil { return try finish(.cancelled(reason: state.error), &turn) }
         try abandonSteps("The parent workflow continued as new.", &turn)
+        try didContinueAsNew(&turn)
         try releasePermit(&turn)
         traceEnd(turn)
         (state.startedAt, state.traceParent) = (turn.now, nil)

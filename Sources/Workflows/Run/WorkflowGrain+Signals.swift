@@ -41,6 +41,7 @@ extension WorkflowGrain {
                 isBehind = true
                 break
             }
+            try recordInput(from: turn.identity)
             try await advance(
                 [.completion(StepCompletion(signal, for: request, at: turn.now))], &turn, rejectsOversized: true)
             return
@@ -109,7 +110,9 @@ extension WorkflowGrain {
     mutating func nextUnreadSignal(_ turn: Turn) throws -> StepCompletion? {
         guard let (step, unread) = try signalledSteps(turn, limit: 1).first else { return nil }
         state.execution.unreadSignals.removeAll { $0.entry == unread.entry }
-        return try stepRequest(of: step, turn).map { StepCompletion(try signal(unread, turn), for: $0, at: turn.now) }
+        let signal = try signal(unread, turn)
+        try recordInput(from: Caller(encoded: signal.caller))
+        return try stepRequest(of: step, turn).map { StepCompletion(signal, for: $0, at: turn.now) }
     }
 
     /// Reads an unread signal from the journal. After a reset, it is the result of the step that received it before.

@@ -64,7 +64,9 @@ extension WorkflowGrain {
                 makeWorkflow(request.input ?? "", .milliseconds(request.timeout ?? 0), request.retry),
                 step: request.number)
             step.kind = .workflow
-        case .approval: recordApprovalRequest(request)
+        case .approval:
+            recordApprovalRequest(request)
+            try notify(.opened, of: step, &turn)
         case .admission: try requestPermit(request, &turn)
         case .signalCheck: return try Payload(state.execution.unreadSignals.contains { $0.name == request.target })
         case .pause: state.execution.pauseReason = request.input
@@ -116,11 +118,15 @@ extension WorkflowGrain {
         for step in abandoned {
             traceAbandoned(step, turn)
             if step.kind == .workflow { try cancelChild(step, reason, &turn) }
+            // The workflow must be able to end in this turn, even if it has thousands of requests.
+            if step.kind == .approval, !isFull(turn, with: 0) { try notify(.withdrawn, of: step, &turn) }
         }
     }
 
     func cancelChild(_ step: PendingStep, _ reason: String, _ turn: inout Turn) throws {
-        let cancel = Cancel(reason: reason, parent: "\(turn.key)/\(step.number)")
+        var cancel = Cancel(reason: reason, parent: "\(turn.key)/\(step.number)")
+        // A child that has started is deleted instead, and must not begin to compensate.
+        if state.deletedAt != nil { cancel.onlyPreventsStart = true }
         try turn.tell(cancel, to: WorkflowGrain.type, key: WorkflowGrain.child(of: turn.key, step: Int(step.number)))
     }
 

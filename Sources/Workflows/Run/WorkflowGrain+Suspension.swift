@@ -14,8 +14,9 @@ extension WorkflowGrain {
         evictRun()
         state.execution.longRuns = 0
         let reason = error.wholeMessage
-        state.execution.suspension = Suspension(
-            code: error.code.rawValue.truncated(toBytes: 100), message: WorkflowGrain.shortened(reason))
+        try setSuspension(
+            Suspension(code: error.code.rawValue.truncated(toBytes: 100), message: WorkflowGrain.shortened(reason)),
+            &turn)
         turn.workflows.logger.error(
             "A workflow is suspended",
             metadata: ["workflow": "\(turn.key)", "name": "\(state.workflow)", "error": "\(reason)"])
@@ -39,12 +40,21 @@ extension WorkflowGrain {
     ///
     /// - Returns: Whether the workflow was suspended. A cancelled workflow is not, so that it can end.
     mutating func suspendIfOverQuota(_ turn: inout Turn) throws -> Bool {
-        guard let reason = turn.quotaSuspension, state.execution.cancelledAt == nil else { return false }
+        guard let reason = turn.quotaSuspension, state.execution.cancelledAt == nil, !freesStorage(turn) else {
+            return false
+        }
         evictRun()
-        state.execution.suspension = Suspension(code: OrchestraError.Code.quotaExceeded.rawValue, message: reason)
+        try setSuspension(Suspension(code: OrchestraError.Code.quotaExceeded.rawValue, message: reason), &turn)
         checkLater(turn)
         try scheduleCheck(&turn)
         return true
+    }
+
+    private func freesStorage(_ turn: Turn) -> Bool {
+        guard let function = turn.workflows.latest(state.workflow), function.mayFreeStorage,
+            case .started(let input, _)? = try? entry(state.execution.firstEntry, turn)
+        else { return false }
+        return (try? function.decode(input) as? any CleanupWorkflow)?.freesStorage ?? false
     }
 
     /// Retries a suspended function, or ends a pause under the caller's identity.

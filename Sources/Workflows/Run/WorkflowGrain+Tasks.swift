@@ -130,11 +130,11 @@ extension WorkflowGrain {
     /// A worker can ask before this state includes the commit that scheduled the task, so a task that is newer than the
     /// state is needed.
     func awaits(_ query: AwaitsTask, _ key: String) -> Bool {
-        guard !state.workflow.isEmpty else { return true }
-        guard let number = step(ofTask: query.task, key) else {
-            // A signal may be starting a new run with this id. The step numbers of such a run continue.
+        guard !isVacant || state.deletedAt != nil else { return true }
+        guard !isVacant, let number = step(ofTask: query.task, key) else {
+            // A new run may be starting with this id. The step numbers of such a run continue.
             let number = query.task.split(separator: "/").last.flatMap { Int($0.prefix { $0 != "@" }) }
-            return state.status != .running && number ?? -1 >= state.execution.stepCount
+            return (isVacant || state.status != .running) && number ?? -1 >= state.execution.stepCount
         }
         return number >= state.execution.stepCount || pendingStep(number).map { $0.attempts <= query.attempts } == true
     }

@@ -51,6 +51,11 @@ extension WorkflowGrain {
         var events: [HistoryEvent] = []
         for step in due where events.count < WorkflowGrain.expiriesPerTurn {
             if step.dueAt <= turn.now {
+                // Each approval request that expires publishes a notification. The others are still due in the next
+                // turn.
+                if step.kind == .approval, isFull(turn, with: events.count * WorkflowGrain.estimatedNotificationSize) {
+                    break
+                }
                 guard let result = try expire(step, &turn) else { continue }
                 events.append(.completion(StepCompletion(step.name, at: turn.now, result)))
             } else {
@@ -80,6 +85,7 @@ extension WorkflowGrain {
                     step.escalations += 1
                     (step.dueAt, step.isExtended) = (turn.now.advanced(by: timeout), false)
                 }
+                if let escalated = pendingStep(Int(step.number)) { try notify(.opened, of: escalated, &turn) }
                 return nil
             case .approve: return .success(try Payload(Approval.timeout(isApproved: true)))
             case .reject, nil: return .success(try Payload(Approval.timeout(isApproved: false)))

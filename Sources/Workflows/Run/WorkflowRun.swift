@@ -38,6 +38,7 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     private(set) var validator: ReplayValidator
     private var quota = StepQuota()
     private var queryValues = QueryValues()
+    private var searchAttributes = SearchAttributes()
     private var waiters: [String: Waiter] = [:]
     /// The steps that the function has requested, and those that it has cancelled, since the last event.
     private var commands: [StepCommand] = []
@@ -253,6 +254,13 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
         try queryValues.set(json, for: name)
         // The state already has the values of the replayed part, and callers must not see older ones.
         if !validator.isReplaying { updateMetadata { $0.queryValues = queryValues.values } }
+    }
+
+    /// Sets or removes a value by which lists find the workflow.
+    func setSearchAttribute(_ value: String?, for name: String) throws(OrchestraError) {
+        guard isCurrent else { return }
+        try searchAttributes.set(value, for: name)
+        if !validator.isReplaying { updateMetadata { $0.searchAttributes = searchAttributes.values } }
     }
 
     /// Moves a value to or from the blob store.

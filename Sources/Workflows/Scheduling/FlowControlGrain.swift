@@ -162,14 +162,17 @@ struct FlowControlGrain: Grain {
         for permitID in waiting { try enqueue(permitID, &turn) }
     }
 
-    private var listing: GrainListing {
-        GrainListing(
+    private var isVisible: Bool { !state.workflow.isEmpty && !state.workflow.hasPrefix(WorkflowGrain.internalPrefix) }
+
+    private var listing: GrainListing? {
+        guard isVisible else { return nil }
+        return GrainListing(
             name: state.workflow, status: "", at: Timestamp(millisecondsSinceEpoch: state.createdAt),
             awaitsApproval: false)
     }
 
     private func description(_ elements: [Bytes]) throws -> FlowControlQueue? {
-        guard !state.workflow.isEmpty else { return nil }
+        guard isVisible else { return nil }
         let (limit, withdrawn) = (FlowControlQueue.maximumListed, Set(state.withdrawn))
         let queued = try elements.dropFirst(Int(state.head)).prefix(limit + withdrawn.count)
             .map { try MessageCoding.decode(String.self, from: $0) }.filter { !withdrawn.contains($0) }

@@ -93,11 +93,12 @@ import Testing
 
     @Test(arguments: [
         "127.0.0.1", "10.1.2.3", "100.64.0.1", "172.31.0.1", "192.168.1.1", "169.254.169.254", "0.0.0.0", "::1", "::",
-        "::ffff:10.0.0.1", "fe80::1%eth0", "fd00::1", "no address",
+        "::ffff:10.0.0.1", "fe80::1%eth0", "fd00::1", "no address", "198.18.0.1", "224.0.0.1", "192.0.0.170",
+        "64:ff9b::a00:1", "2002:7f00:1::", "fec0::1", "ff02::1",
     ])
     func recognizesInternalAddress(_ address: String) { #expect(InternalAddress.contains(address)) }
 
-    @Test(arguments: ["8.8.8.8", "100.128.0.1", "172.32.0.1", "2001:db8::1", "::ffff:8.8.8.8"])
+    @Test(arguments: ["8.8.8.8", "100.128.0.1", "172.32.0.1", "2001:db8::1", "::ffff:8.8.8.8", "64:ff9b::808:808"])
     func recognizesPublicAddress(_ address: String) { #expect(!InternalAddress.contains(address)) }
 
     @Test func reusesConnections() async throws {

@@ -45,7 +45,7 @@ enum Workers {
 struct RunJob: Workflow {
     var kind: String
     var seconds: Double
-    /// The path of the file for the activity's events.
+    /// The path of the file for the activity's events. It must end with `.events`.
     var file: String
     var priority: Int32?
     var padding: String?
@@ -57,6 +57,8 @@ struct RunJob: Workflow {
     }
 
     fileprivate func log(_ line: String) throws {
+        // The API fuzzer starts this workflow with random paths.
+        guard file.hasSuffix(".events") else { return }
         let descriptor = open(file, O_WRONLY | O_APPEND | O_CREAT, 0o644)
         try FileHandle(fileDescriptor: descriptor, closeOnDealloc: true).write(contentsOf: Data("\(line)\n".utf8))
     }

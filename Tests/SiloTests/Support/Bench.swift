@@ -115,7 +115,7 @@ final class PartitionBench: Sendable {
 
     @discardableResult
     func tick(at now: ContinuousClock.Instant) -> ContinuousClock.Instant? {
-        runtime.use { $0.tick(at: now, siloBytes: otherBytes.value + $0.partition.state.stateBytes) }
+        runtime.use { $0.tick(at: now, SiloUsage(stateBytes: otherBytes.value + $0.partition.state.stateBytes)) }
     }
 
     /// Advances the clock one tick at a time, as a silo that is never starved of CPU would observe it.

@@ -1,0 +1,155 @@
+package import OrchestraCore
+package import OrchestraGrains
+package import OrchestraModels
+import OrchestraWorkflows
+
+/// Reports everything that happens in a conversation, from a position in its transcript until the conversation ends.
+package struct ConversationFollower: Sendable {
+    package enum Event: Sendable {
+        /// A message of the transcript. It replaces the text that was streamed for it.
+        case message(ChatMessage, Details)
+        /// The transcript records that a user's message could not be answered.
+        case failure(OrchestraError, Details)
+        /// An event that is not in the transcript. A follower that resumes may miss it or receive it again.
+        case transient(ConversationEvent)
+    }
+
+    package struct Details: Sendable {
+        /// The position from which a follower resumes after this event.
+        package var position: Int
+        /// For a user's message, its id.
+        package var messageID: String?
+        /// For an answer or a failure, the id of the user's message.
+        package var replyTo: String?
+        /// The tokens that were used since the previous event.
+        package var usage: TokenUsage?
+        /// For the message of a team member, the id that its streamed events have.
+        package var memberWorkflowID: String?
+    }
+
+    private enum Update: Sendable {
+        case chunk(TokenStream.Chunk)
+        case entries([ConversationEntry], [ConversationEvent])
+    }
+
+    private typealias Updates = AsyncThrowingStream<(update: Update, handled: OneShot<Void>), any Error>
+
+    /// The maximum total size of the messages of one page that are loaded from the blob store, in bytes.
+    private static let maximumLoadedSize = 8 << 20
+
+    private let listener: ConversationListener
+    private let first: Int
+
+    /// Checks that the client may read the conversation, and asks its worker to stream text.
+    ///
+    /// - Throws: ``OrchestraError`` with `notFound` for an unknown conversation, or with `invalidArgument` if the
+    ///   position is not in the transcript.
+    package init(
+        _ id: String, from position: Int, includesReasoning: Bool, cluster: OrchestraClient
+    ) async throws(OrchestraError) {
+        listener = try ConversationListener(
+            cluster, id, until: .now + .days(3_650), includesReasoning: includesReasoning, onEvent: { _ in })
+        first = position
+        // Reading a list does not run the workflow's access check, but this query does.
+        _ = try await listener.workflow.query(GetStatus())
+        guard position >= 0, position <= (try await listener.entryCount()) else {
+            throw OrchestraError(
+                .invalidArgument, "\(position) is not a cursor of this conversation.",
+                nextStep: "Send the cursor of the last received event unchanged.")
+        }
+        try await listener.subscribe()
+    }
+
+    /// Passes events to `receive` in order, and returns when the conversation has ended.
+    package func run(_ receive: (Event) async throws -> Void) async throws {
+        let (updates, continuation) = Updates.makeStream()
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            defer { group.cancelAll() }
+            group.addTask { await listener.readTokenStream { await submit(.chunk($0), to: continuation) } }
+            group.addTask { await listener.renewSubscription() }
+            group.addTask {
+                do {
+                    try await readTranscript(into: continuation)
+                    continuation.finish()
+                } catch {
+                    continuation.finish(throwing: error)
+                }
+            }
+            var merger = EventMerger(next: first, includesReasoning: listener.includesReasoning)
+            var details = Details(position: first)
+            for try await (update, handled) in updates {
+                defer { _ = handled.resolve(()) }
+                switch update {
+                case .chunk(let chunk):
+                    for event in merger.apply(chunk) { try await receive(.transient(event)) }
+                case .entries(let entries, let others):
+                    for entry in entries {
+                        details = Details(
+                            position: details.position + 1, messageID: entry.messageID, replyTo: entry.replyTo,
+                            usage: details.usage + entry.usage, memberWorkflowID: entry.member?.workflowID)
+                        for event in events(of: entry, details, merged: merger.apply(entry)) {
+                            try await receive(event)
+                        }
+                        if entry.isVisible || entry.failure != nil { details.usage = nil }
+                    }
+                    for event in others { try await receive(.transient(event)) }
+                }
+            }
+            try Task.checkCancellation()
+        }
+    }
+
+    /// Returns the event for an entry, followed by the streamed events of the next entry that arrived early.
+    private func events(of entry: ConversationEntry, _ details: Details, merged: [ConversationEvent]) -> [Event] {
+        for (index, event) in merged.enumerated() {
+            var event = event
+            if case .member(_, _, let inner) = event { event = inner }
+            guard case .message(let message) = event else { continue }
+            return [.message(message, details)]
+                + merged[(index + 1)...].map(Event.transient)
+        }
+        guard let failure = entry.failure else { return merged.map(Event.transient) }
+        let error = OrchestraError(.agentFailed, failure, causeCode: entry.failureCause)
+        return [.failure(error, details)] + merged.map(Event.transient)
+    }
+
+    /// Waits until an update has been handled. A slow receiver therefore gets fewer and larger chunks, and no queue
+    /// grows.
+    private func submit(_ update: Update, to updates: Updates.Continuation) async {
+        let handled = OneShot<Void>()
+        updates.yield((update, handled))
+        await handled.value(ifCancelled: ())
+    }
+
+    private func readTranscript(into updates: Updates.Continuation) async throws {
+        var (next, version): (Int, UInt64?) = (first, nil)
+        var reported: Set<ConversationEvent> = []
+        let members = MemberListeners(of: listener) { await submit(.entries([], [$0]), to: updates) }
+        defer { members.cancel() }
+        while true {
+            let (status, page, current, pending) = try await retryingOutages { [next, version] in
+                // The status is read first, so that no entry can follow a status that is final.
+                let (status, current) = try await listener.workflow.query(
+                    GetStatus(), timeout: .seconds(30), newerThan: version)
+                var page = try await listener.workflow.elements(of: ConversationEntry.list, from: next).page
+                page.elements = try await listener.blobs.loadingMessages(
+                    of: page.elements, limit: ConversationFollower.maximumLoadedSize)
+                let requests = page.next == nil ? try await listener.workflow.query(GetPendingApprovals()).value : []
+                let delay = status.isFinished ? nil : status.error.map(ConversationEvent.delayed)
+                return (
+                    status, page, current,
+                    requests.map(ConversationEvent.approvalRequested) + [delay].compactMap(\.self)
+                )
+            }
+            // A follower that catches up needs only the messages of members that have ended.
+            let ended = Set(page.elements.compactMap { $0.member?.stage == .ended ? $0.member?.workflowID : nil })
+            for entry in page.elements {
+                await members.follow(entry, skipping: version == nil ? ended : [])
+                await submit(.entries([entry], []), to: updates)
+            }
+            await submit(.entries([], pending.filter { !reported.contains($0) }), to: updates)
+            if status.isFinished, page.next == nil { return }
+            (next, version, reported) = (next + page.elements.count, page.next == nil ? current : nil, Set(pending))
+        }
+    }
+}

@@ -1,0 +1,66 @@
+import OrchestraCore
+import OrchestraGrains
+import OrchestraModels
+
+/// Follows the child workflows in which the members of a team answer, and reports their events.
+///
+/// A team's transcript has an entry at the start and at the end of each member's work. The reader of that transcript
+/// passes each entry to ``follow(_:skipping:)`` before it reports the entry, so a member's events precede its message.
+final class MemberListeners {
+    /// The time to wait for the remaining events of a member that has ended. Its workflow may have been deleted.
+    private static let drainTimeout = Duration.seconds(5)
+
+    private let parent: ConversationListener
+    private let emit: @Sendable (ConversationEvent) async -> Void
+    /// The listeners by workflow id. They are unstructured tasks, because each is awaited or cancelled separately.
+    private var running: [String: Task<Void, Never>] = [:]
+
+    init(of parent: ConversationListener, emit: @escaping @Sendable (ConversationEvent) async -> Void) {
+        (self.parent, self.emit) = (parent, emit)
+    }
+
+    /// Stops all listeners. The owner must call this method before it returns.
+    func cancel() {
+        for task in exchange(&running, with: [:]).values { task.cancel() }
+    }
+
+    /// Starts or finishes the listener that an entry refers to.
+    ///
+    /// - Parameter skipped: The workflows that are not worth following, because they have ended long ago.
+    func follow(_ entry: ConversationEntry, skipping skipped: Set<String> = []) async {
+        if entry.replyTo != nil { cancel() }
+        guard let member = entry.member else { return }
+        switch member.stage {
+        case .started(let firstEntry) where !skipped.contains(member.workflowID):
+            running[member.workflowID] = Task { [parent, emit] in
+                // The member's message is in the team's transcript, so a failure here loses only its tokens.
+                let listener = try? parent.listener(of: member.workflowID) { event in
+                    if let event = member.forwarding(event) { await emit(event) }
+                }
+                _ = try? await listener?.answer(to: member.workflowID, from: firstEntry)
+            }
+        case .ended:
+            guard let task = running.removeValue(forKey: member.workflowID) else { return }
+            await withTaskGroup(of: Void.self) { group in
+                group.addTask { await task.value }
+                group.addTask { try? await Task.sleep(for: MemberListeners.drainTimeout) }
+                await group.next()
+                task.cancel()
+                group.cancelAll()
+            }
+        case .started, .answered: break
+        }
+    }
+}
+
+extension ConversationEntry.Member {
+    /// Returns the event that the team's listeners receive for an event of this member, if any.
+    fileprivate func forwarding(_ event: ConversationEvent) -> ConversationEvent? {
+        switch event {
+        // The team decides whether the member's answer becomes part of the transcript.
+        case .message(let message) where message.role == .assistant && message.toolCalls.isEmpty: nil
+        case .approvalRequested, .delayed, .member: event
+        case .text, .reasoning, .restarted, .calling, .message: .member(name, workflowID: workflowID, event)
+        }
+    }
+}

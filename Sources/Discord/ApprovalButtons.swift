@@ -1,0 +1,157 @@
+import OrchestraCore
+import OrchestraGateway
+import OrchestraGrains
+import OrchestraWorkflows
+
+/// Posts approval requests with buttons, applies button presses, and replaces the buttons with the decision.
+struct ApprovalButtons: Sendable {
+    /// The group of a request that only its requester can confirm.
+    private static let confirmationGroup = "requester"
+
+    private static let clockSkewTolerance = Duration.minutes(1)
+
+    private let bot: Bot
+
+    init(_ bot: Bot) { self.bot = bot }
+
+    static func key(ofApproval id: String, server: String?) -> String { digest(server ?? "", id) }
+
+    /// Posts a conversation's request in its own channel, if it can be decided there and has no other channel.
+    func offer(_ request: ApprovalRequest, in message: IncomingMessage) async throws {
+        let place = bot.settings.place(ofServer: message.sender.server)
+        let isForThread = place?.approvalsChannel == nil && place?.groups.contains(request.approvers) == true
+        guard isForThread || request.approvers == ApprovalButtons.confirmationGroup else { return }
+        let prompt = ApprovalPrompt.Request(
+            id: request.id, workflow: request.workflowID, server: message.sender.server,
+            title: String(request.title.unicodeScalars.prefix(1_000)),
+            details: String(request.details.unicodeScalars.prefix(8_000)),
+            isTruncated: request.title.unicodeScalars.count > 1_000 || request.details.unicodeScalars.count > 8_000,
+            approvers: request.approvers, since: request.since, deadline: request.deadline)
+        try await post(prompt, to: message.answerChannel)
+    }
+
+    /// Posts a request, unless it has already been posted for the same group.
+    func post(_ request: ApprovalPrompt.Request, to channel: String) async throws {
+        let key = ApprovalButtons.key(ofApproval: request.id, server: request.server)
+        let earlier = try await bot.send(
+            ApprovalPrompt.Prepare(request: request, channel: channel), to: ApprovalPrompt.self, key)
+        guard !earlier.posts.contains(where: { $0.approvers == request.approvers }) else { return }
+        let (content, isComplete) = request.rendered
+        var posted: JSONValue?
+        if earlier.request?.approvers == request.approvers {
+            // An earlier leader may have posted the message without recording it.
+            posted = try await messages(withButtonsFor: key, in: channel).first {
+                $0["content"]?.stringValue == content
+            }
+        }
+        if posted == nil {
+            let approve: JSONValue = [
+                "type": 2, "style": 3, "label": "Approve",
+                "custom_id": .string("approve:\(key):\(request.fingerprint)"),
+            ]
+            let reject: JSONValue = [
+                "type": 2, "style": 4, "label": "Reject", "custom_id": .string("reject:\(key):\(request.fingerprint)"),
+            ]
+            let row: JSONValue = ["type": 1, "components": isComplete ? [approve, reject] : [reject]]
+            let nonce = digest(key, request.approvers, "\(request.since.millisecondsSinceEpoch)")
+            posted = try await bot.api.post(content, to: channel, nonce: nonce, ["components": [row]])
+        }
+        let post = ApprovalPrompt.Post(
+            channel: channel, message: posted?["id"]?.stringValue ?? "", approvers: request.approvers)
+        try await record(ApprovalPrompt.Record(post: post), key: key)
+    }
+
+    /// Records a posted message or a decision. Once there is a decision, it replaces the buttons of all messages.
+    func record(_ record: ApprovalPrompt.Record, key: String) async throws {
+        let prompt = try await bot.send(record, to: ApprovalPrompt.self, key)
+        guard let outcome = prompt.outcome, let request = prompt.request else { return }
+        let body = JSONValue.message("\(request.rendered.content)\n\(outcome)", ["components": []])
+        for post in prompt.posts {
+            try await bot.attempt("update an approval request") {
+                try await bot.api.send("PATCH /channels/{}/messages/{}", post.channel, post.message, body: body)
+            }
+        }
+        // Nothing else records such a message, because a decided request is not posted again.
+        guard let channel = prompt.unconfirmedChannel else { return }
+        try await bot.attempt("update an approval request") {
+            for case let id? in try await messages(withButtonsFor: key, in: channel).map({ $0["id"]?.stringValue }) {
+                try await bot.api.send("PATCH /channels/{}/messages/{}", channel, id, body: body)
+            }
+        }
+    }
+
+    private func messages(withButtonsFor key: String, in channel: String) async throws -> [JSONValue] {
+        let latest = try await bot.api.send("GET /channels/{}/messages?limit=100", channel).arrayValue ?? []
+        return latest.filter { $0["components"]?.jsonText.contains(key) == true }
+    }
+
+    /// Applies a button press, and returns the reply for the user.
+    func press(_ customID: String, _ interaction: Interaction) async throws -> String {
+        guard let parts = customID.wholeMatch(of: /(approve|reject):([0-9a-f]{24}):([0-9a-f]{24})/),
+            case let key = String(parts.2),
+            let request = try await bot.query(ApprovalPrompt.Read(), of: ApprovalPrompt.self, key).request,
+            request.server == interaction.sender.server, parts.3 == request.fingerprint,
+            parts.1 == "reject" || request.rendered.isComplete,
+            try await isCurrent(request)
+        else { throw OrchestraError(.notFound, "This approval request is unknown or has expired.") }
+        let (user, isApproved) = (try await bot.user(for: interaction.sender), parts.1 == "approve")
+        let isConfirmation = request.approvers == ApprovalButtons.confirmationGroup
+        guard isConfirmation || !user.caller.groups.isEmpty else {
+            throw OrchestraError(.forbidden, "You do not have a role that may decide this request.")
+        }
+        try await retryingOutages {
+            try await user.decide(
+                approval: request.id, Approval(isApproved: isApproved), excludingRequester: true,
+                idempotencyKey: "discord-\(interaction.id)")
+        }
+        // The server's feed reports all other decisions.
+        if isConfirmation {
+            try await record(
+                .init(outcome: ApprovalButtons.outcome(isApproved: isApproved, by: user.caller.user)), key: key)
+        }
+        return isApproved ? "You have approved the request." : "You have rejected the request."
+    }
+
+    /// Returns `false` if a later workflow has reused the id, because its request would have other details.
+    private func isCurrent(_ request: ApprovalPrompt.Request) async throws -> Bool {
+        try await bot.query(GetStatus(), of: WorkflowGrain.self, request.workflow).acceptedAt <= request.since
+            + ApprovalButtons.clockSkewTolerance
+    }
+
+    /// Returns the line that reports a decision.
+    ///
+    /// - Parameter user: The approver, or `nil` if it is unknown.
+    static func outcome(isApproved: Bool, by user: String?, isTimedOut: Bool = false) -> String {
+        let name = user.map { $0.hasPrefix("discord:") ? "<@\($0.dropFirst(8).prefix(20))>" : $0.asCode }
+        return "**\(isApproved ? "Approved" : "Rejected")**"
+            + (isTimedOut ? " at the timeout" : name.map { " by \($0)" } ?? "")
+    }
+}
+
+extension ApprovalPrompt.Request {
+    /// The room that is left for the line with the decision.
+    private static let outcomeLength = 250
+
+    /// Identifies the text that a button approves, because a later workflow can reuse the request's id.
+    fileprivate var fingerprint: String { digest(title, details) }
+
+    /// The message's content, and whether it shows the whole request. Only a complete request can be approved.
+    fileprivate var rendered: (content: String, isComplete: Bool) {
+        func content(_ title: String, _ details: String) -> String {
+            // A zero-width space keeps the text from ending the code block.
+            let text = [title, details].filter { !$0.isEmpty }.joined(separator: "\n\n").replacing(
+                "`", with: "`\u{200B}")
+            return
+                "**Approval requested** from \(approvers.asCode), until <t:\(deadline.millisecondsSinceEpoch / 1_000):f>\n```\n\(text)\n```"
+        }
+        let whole = content(title, details)
+        if !isTruncated, whole.utf16.count <= maximumMessageLength - Self.outcomeLength { return (whole, true) }
+        let start = content(String(title.unicodeScalars.prefix(200)), String(details.unicodeScalars.prefix(450)) + "…")
+        return (start + "\nThe request is too long for Discord. To approve it, open Orchestra's web UI.", false)
+    }
+}
+
+extension String {
+    /// The start of the text as inline code, in which Discord applies no formatting.
+    var asCode: String { "`\(String(unicodeScalars.filter { $0 != "`" && $0 != "\n" }.prefix(110)))`" }
+}

@@ -1,0 +1,81 @@
+import Logging
+import OrchestraCore
+import OrchestraGateway
+import OrchestraGrains
+import OrchestraSessions
+import OrchestraWorkflows
+
+/// Follows the approval notifications for the groups of one server.
+struct ApprovalFeed: Sendable {
+    private let bot: Bot
+    private let server: String
+    private let channel: String?
+    private let session: UserSession
+    private let cursorName: String
+    private let start: Int
+
+    /// Subscribes for every server that has roles, and returns the feeds.
+    static func all(_ bot: Bot, cursors: [String: Int]) async throws -> [ApprovalFeed] {
+        var feeds: [ApprovalFeed] = []
+        for (server, place) in bot.settings.servers where !place.roles.isEmpty {
+            let session = try await retryingOutages {
+                let session = try await bot.gateway.user(
+                    account: "server-\(server)", tenant: place.tenant, scopes: [.readWorkflows], groups: place.groups
+                ).session
+                try await session.subscribe(to: ["approval.*"], id: "approvals")
+                return session
+            }
+            let name = "\(server) \(place.tenant ?? "")"
+            feeds.append(
+                ApprovalFeed(
+                    bot: bot, server: server, channel: place.approvalsChannel, session: session, cursorName: name,
+                    start: cursors[name] ?? 0))
+        }
+        return feeds
+    }
+
+    func run() async throws {
+        var cursor = start
+        while true {
+            let page = try await retryingOutages {
+                try await session.notifications(after: cursor, limit: 20, waitingUpTo: .seconds(30))
+            }
+            if page.missedCount > 0 {
+                bot.logger.warning("\(page.missedCount) approval notifications expired before they were posted")
+            }
+            // Messages in different threads can be edited concurrently. In one channel, they must stay in order.
+            try await withThrowingDiscardingTaskGroup { group in
+                for entry in page.entries {
+                    if channel == nil { group.addTask { try await handle(entry) } } else { try await handle(entry) }
+                }
+            }
+            guard page.cursor != cursor else { continue }
+            cursor = page.cursor
+            try await bot.send(BotState.SetCursor(name: cursorName, cursor: cursor), to: BotState.self, BotState.key)
+        }
+    }
+
+    private func handle(_ entry: UserSession.InboxEntry) async throws {
+        let (notification, data) = (entry.notification, entry.notification.data)
+        func text(_ name: String) -> String { data[name]?.stringValue ?? "" }
+        try await bot.attempt("post an approval request") {
+            let key = ApprovalButtons.key(ofApproval: text("approvalId"), server: server)
+            if notification.topic == "approval.withdrawn" {
+                return try await ApprovalButtons(bot).record(.init(outcome: "**Withdrawn** by the workflow"), key: key)
+            }
+            if notification.topic == "approval.decided" {
+                let outcome = ApprovalButtons.outcome(
+                    isApproved: text("decision") == "approve", by: data["decidedBy"]?.stringValue,
+                    isTimedOut: data["timedOut"] == true)
+                return try await ApprovalButtons(bot).record(ApprovalPrompt.Record(outcome: outcome), key: key)
+            }
+            guard let channel, bot.settings.servers[server]?.groups.contains(text("approvers")) == true else { return }
+            let request = ApprovalPrompt.Request(
+                id: text("approvalId"), workflow: text("workflowId"), server: server, title: notification.title,
+                details: text("details"), isTruncated: data["isTruncated"] == true, approvers: text("approvers"),
+                since: notification.timestamp, deadline: Timestamp(rfc3339: text("deadline")) ?? notification.timestamp)
+            try await ApprovalButtons(bot).post(request, to: channel)
+        }
+        try Task.checkCancellation()
+    }
+}

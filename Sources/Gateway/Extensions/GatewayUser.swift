@@ -1,0 +1,204 @@
+import Logging
+public import OrchestraAgents
+public import OrchestraCore
+public import OrchestraGrains
+public import OrchestraSessions
+public import OrchestraWorkflows
+
+/// The parts of a gateway that act for users.
+struct UserServices: Sendable {
+    let calls: WorkflowCalls
+    let admission: WorkflowAdmission
+    let access: Access
+    let bodies: RequestBodies
+    let logger: Logger
+
+    var limits: GatewayLimits { bodies.limits }
+}
+
+/// A user on whose behalf a gateway extension acts.
+///
+/// The methods apply the same scopes, tenant isolation, ownership rules, rate limit and quotas as the HTTP API, and
+/// write the same audit log. Besides the errors that they list, they throw `OrchestraError` with `forbidden` for a
+/// missing scope, `overloaded` above the rate limit, and `unavailable` during an outage.
+public struct GatewayUser: Sendable {
+    /// The scopes that can each read at least the user's own workflows.
+    static let readingScopes: [Scope] = [.readWorkflows, .runWorkflows, .manageWorkflows]
+
+    let principal: Principal
+    private let services: UserServices
+    /// The name under which the rate limit counts this user's operations, or `nil` if the request was already counted.
+    private let rateName: String?
+
+    /// Creates a user who has not sent an HTTP request.
+    init(_ principal: Principal, _ services: UserServices) {
+        self.init(principal, services, rateName: principal.caller.keyID ?? principal.caller.ownerID)
+    }
+
+    init(_ principal: Principal, _ services: UserServices, rateName: String?) {
+        (self.principal, self.services, self.rateName) = (principal, services, rateName)
+    }
+
+    /// The user's identity.
+    public var caller: Caller { principal.caller }
+
+    /// The user's permissions.
+    public var scopes: Set<Scope> { principal.scopes }
+
+    /// A client that acts as the user and is restricted to the user's tenant.
+    ///
+    /// Workflows still check who owns them, but the client checks no scopes and can run any agent. Prefer the methods
+    /// of this type for names and ids that the user has chosen.
+    public var cluster: OrchestraClient { services.calls.cluster.acting(as: caller, in: principal.tenant) }
+
+    /// The user's subscriptions, inbox and conversations.
+    public var session: UserSession {
+        get throws(OrchestraError) { try session(ofGroup: nil) }
+    }
+
+    func session(ofGroup group: String?) throws(OrchestraError) -> UserSession {
+        try UserSession(of: caller, group: group, cluster: services.calls.cluster)
+    }
+
+    var calls: WorkflowCalls {
+        WorkflowCalls(cluster: services.calls.cluster.acting(as: caller, in: nil), caller: caller)
+    }
+
+    private var timeout: Duration { services.limits.callTimeout * 2 }
+
+    /// Starts a public workflow. The user needs the scope `workflows:run`.
+    ///
+    /// - Parameters:
+    ///   - name: The workflow's name.
+    ///   - input: The workflow's properties, or a string if it has a single string property.
+    ///   - idempotencyKey: A key that makes a retry return the same workflow. The default starts a new workflow.
+    /// - Returns: The workflow's id.
+    /// - Throws: `OrchestraError` with `notFound` for an unknown workflow, `invalidArgument` for an invalid input, or
+    ///   `conflict` if the key was used for a different start.
+    @discardableResult
+    public func startWorkflow(_ name: String, input: JSONValue, idempotencyKey: String? = nil) async throws -> String {
+        let id = WorkflowIdentity.id(forKey: idempotencyKey ?? Hexadecimal.random(byteCount: 16), of: caller)
+        return try await change("trigger", id, scopes: [.runWorkflows]) { key in
+            let (input, admission) = (Payload(input), services.admission)
+            try admission.check(name, input)
+            try await admission.checkQuota(key, size: input.text.utf8.count, isSchedule: name == Schedule.name, calls)
+            let start = StartWorkflow(name, try await calls.offload(input: input, of: name, id: key))
+            return try await calls.cluster.grain(WorkflowGrain.self, key: key).send(start, timeout: timeout)
+        }
+    }
+
+    /// Returns the status of a workflow that the user may read.
+    ///
+    /// - Parameter id: The workflow's id.
+    /// - Throws: `OrchestraError` with `notFound` if the workflow does not exist or the user may not read it.
+    public func status(ofWorkflow id: String) async throws -> WorkflowSnapshot {
+        try await calls.status(of: key(toRead: id), timeout: timeout)
+    }
+
+    /// Cancels a workflow that the user owns, or any workflow of the tenant with the scope `workflows:manage`.
+    ///
+    /// - Parameter id: The workflow's id. A finished workflow is not changed.
+    /// - Returns: The workflow's status after the request.
+    /// - Throws: `OrchestraError` with `notFound` if the user may not read the workflow.
+    @discardableResult
+    public func cancelWorkflow(_ id: String) async throws -> WorkflowSnapshot.Status {
+        try await change("cancel", id, scopes: [.runWorkflows, .manageWorkflows]) { key in
+            // The query makes the owner process a start event that was accepted only a moment ago.
+            _ = try await calls.status(of: key, timeout: timeout, isForChange: true)
+            return try await calls.cancel(key, by: caller.user, timeout: timeout).status
+        }
+    }
+
+    /// Approves or rejects an approval request. The first decision is final.
+    ///
+    /// - Parameters:
+    ///   - id: The request's id, such as `order-7/3`.
+    ///   - decision: The decision.
+    ///   - excludingRequester: Pass `true` to refuse the requester even a rejection or a permitted self-approval. It
+    ///     does not affect confirmations. The default is `false`.
+    ///   - idempotencyKey: A key that makes a retry succeed instead of reporting a conflict. The default is none.
+    /// - Throws: `OrchestraError` with `forbidden` if the user may not decide, `conflict` if the request is no longer
+    ///   pending, or `notFound`.
+    public func decide(
+        approval id: String, _ decision: Approval, excludingRequester: Bool = false, idempotencyKey: String? = nil
+    ) async throws {
+        let (workflow, step) = try ApprovalRequest.parse(id: id)
+        var submit = SubmitApproval(step: step, decision)
+        submit.excludesRequester = excludingRequester
+        try await change("decide", workflow, scopes: [.decide, .runWorkflows]) { key in
+            _ = try await calls.cluster.grain(WorkflowGrain.self, key: key).send(
+                submit, timeout: timeout, requestID: idempotencyKey.map { WorkflowIdentity.id(forKey: $0, of: caller) })
+        }
+    }
+
+    /// Returns a conversation to which the user can send messages, and starts it if it does not exist. The user needs
+    /// the scope `workflows:run`.
+    ///
+    /// - Parameters:
+    ///   - id: The conversation's id.
+    ///   - agent: The name of an agent that holds conversations.
+    ///   - isShared: Pass `true` to let the user take part in a conversation that another user of the tenant has
+    ///     started, such as a group chat. Do so only if the extension has chosen the id. Each message still runs as its
+    ///     sender. The default is `false`.
+    /// - Throws: `OrchestraError` with `notFound` for an unknown agent, or with `conflict` if the id belongs to another
+    ///   agent or user and `isShared` is `false`. A shared conversation keeps the agent that it was started with.
+    public func conversation(
+        _ id: String, with agent: String, isShared: Bool = false
+    ) async throws -> ConversationReference {
+        try await change("sendMessage", id, scopes: [.runWorkflows]) { key in
+            let admission = services.admission
+            let name = try admission.agent(named: agent).name
+            try await admission.checkChosenID(key, services.calls, by: caller)
+            try await admission.checkQuota(key, size: 0, calls)
+            do throws(OrchestraError) {
+                return try await calls.cluster.conversation(key, with: name)
+            } catch {
+                guard isShared, error.code == .conflict else { throw error }
+                // An inherited identity is not limited to the workflows that it owns.
+                return ConversationReference(
+                    id: key, cluster: services.calls.cluster.acting(as: caller.inherited, in: principal.tenant))
+            }
+        }
+    }
+
+    // MARK: Checks
+
+    /// Checks the rate limit, and that the user has one of the scopes.
+    func admit(_ scopes: [Scope]) throws(OrchestraError) {
+        do throws(Problem) {
+            if let rateName { try services.access.checkRate(of: rateName) }
+            try services.access.check(principal, has: scopes[0], or: Array(scopes.dropFirst()))
+        } catch {
+            throw OrchestraError(error)
+        }
+    }
+
+    /// Checks that the user may read workflows, and returns the key for a workflow's id.
+    func key(toRead id: String) throws(OrchestraError) -> String {
+        try admit(GatewayUser.readingScopes)
+        do throws(Problem) { return try principal.key(id, isChange: false) } catch { throw OrchestraError(error) }
+    }
+
+    /// Checks and audits an operation that changes a workflow. `body` receives the workflow's key.
+    private func change<Result>(
+        _ action: String, _ id: String, scopes: [Scope], _ body: (String) async throws -> Result
+    ) async throws -> Result {
+        func audit(_ status: String) {
+            guard caller.user != nil else { return }
+            let key = principal.tenant.key(id).truncated(toBytes: 700)
+            services.logger.audit(action, by: caller, workflow: key, ["status": "\(status)"])
+        }
+        do {
+            try admit(scopes)
+            audit("received")
+            let result = try await body(principal.key(id, isChange: true))
+            audit("ok")
+            return result
+        } catch {
+            let known = (error as? Problem).map { OrchestraError($0) } ?? error as? OrchestraError
+            // Requests above the rate limit are not audited, so that the limit also bounds the log.
+            if known?.code != .overloaded { audit(known?.code.rawValue ?? "failed") }
+            throw known ?? error
+        }
+    }
+}

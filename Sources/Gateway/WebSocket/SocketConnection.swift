@@ -1,0 +1,155 @@
+import HTTPTypes
+import Logging
+import OrchestraCore
+import OrchestraTransport
+import OrchestraWebSocket
+import ServiceLifecycle
+import Synchronization
+
+/// One client's connection to `/v1/ws`. The guide `docs/reference/websocket.md` describes the protocol.
+///
+/// Requests are handled one at a time, in order. A request that follows something starts a stream, which has its own
+/// task. The connection has no state that a client needs in order to resume.
+final class SocketConnection: Sendable {
+    private static let maximumStreams = 100
+    private static let credentialCheckInterval = Duration.seconds(5)
+
+    private let socket: WebSocket
+    private let context: Routes.Context
+    private let services: UserServices
+    private let streamLimit: ConcurrencyLimiter
+    private let unsentBytes: ConcurrencyLimiter
+    /// The signal that stops each open stream, keyed by the id of the request that started it.
+    private let streams = Mutex<[String: OneShot<Void>]>([:])
+
+    init(
+        _ socket: WebSocket, _ context: Routes.Context, _ services: UserServices, streamLimit: ConcurrencyLimiter,
+        unsentBytes: ConcurrencyLimiter
+    ) {
+        self.unsentBytes = unsentBytes
+        (self.socket, self.context, self.services, self.streamLimit) = (socket, context, services, streamLimit)
+    }
+
+    /// Serves the connection until it closes.
+    func run() async {
+        await withDiscardingTaskGroup { group in
+            group.addTask { await self.closeWhenNecessary() }
+            while let message = try? await socket.receive(), await checkCredential() {
+                if let stream = await handle(message) { group.addTask { await stream() } }
+            }
+            group.cancelAll()
+        }
+    }
+
+    /// Closes the connection when its credential ends or the gateway shuts down.
+    private func closeWhenNecessary() async {
+        try? await cancelWhenGracefulShutdown {
+            // Poll, so that an idle connection also closes after its key is revoked.
+            while await self.checkCredential() { try await Task.sleep(for: SocketConnection.credentialCheckInterval) }
+        }
+        await socket.close(
+            code: 1_012, reason: "This gateway is shutting down. Reconnect and resume from your cursors.")
+    }
+
+    private func checkCredential() async -> Bool {
+        if context.isStillAdmitted { return true }
+        await socket.close(code: 1_008, reason: "The credential was revoked or has expired.")
+        return false
+    }
+
+    /// Responds to a request. If the request starts a stream, the result runs that stream.
+    private func handle(_ message: WebSocket.Message) async -> (@Sendable () async -> Void)? {
+        var id: String?
+        do {
+            let members = try SocketRequest.members(of: message)
+            id = members["id"]?.stringValue.flatMap { (1...128).contains($0.utf8.count) ? $0 : nil }
+            guard let id else {
+                throw Problem.invalid("The request has no valid \"id\".", "Add a string of 1 to 128 bytes.")
+            }
+            guard streams.withLock({ $0[id] == nil }) else {
+                throw OrchestraError(.conflict, "An open stream has this id.", nextStep: "Give each request a new id.")
+            }
+            let user = GatewayUser(context.principal, services, rateName: context.holder.name)
+            switch try await services.bodies.admit(context, { try await SocketRequest(members, user: user).perform() })
+            {
+            case .result(let data): try await send("result", id, [("data", data)])
+            case .unfollow(let stream):
+                _ = streams.withLock { $0[stream] }?.resolve(())
+                try await send("result", id, [("data", [:])])
+            case .stream(let data, let stream): return try await open(stream, id: id, result: data)
+            }
+        } catch {
+            try? await send("error", id, [("error", describe(error))])
+        }
+        return nil
+    }
+
+    private func open(_ stream: @escaping SocketStream, id: String, result: JSONValue) async throws
+        -> @Sendable () async -> Void
+    {
+        guard streams.withLock({ $0.count }) < SocketConnection.maximumStreams else {
+            throw OrchestraError(
+                .overloaded, "A connection can have at most \(SocketConnection.maximumStreams) streams.",
+                nextStep: "Stop a stream with unfollow.")
+        }
+        let (slot, stop) = (try StreamSlot(streamLimit, context.holder, inputSize: 0), OneShot<Void>())
+        try await send("result", id, [("data", result)])
+        streams.withLock { $0[id] = stop }
+        return {
+            defer { withExtendedLifetime(slot) {} }
+            let failure = await self.forward(stream, id: id, until: stop)
+            let ending = failure.map { [("error", self.describe($0))] } ?? []
+            self.streams.withLock { $0[id] = nil }
+            try? await self.send(failure == nil ? "end" : "error", id, ending)
+        }
+    }
+
+    /// Sends a stream's events until it ends or is stopped, and returns its error if it failed.
+    private func forward(_ stream: @escaping SocketStream, id: String, until stop: OneShot<Void>) async -> (any Error)?
+    {
+        await withTaskGroup(of: (any Error)?.self) { group in
+            group.addTask {
+                do {
+                    try await stream { event in
+                        try Task.checkCancellation()
+                        try await self.send("event", id, event.members)
+                    }
+                    return nil
+                } catch {
+                    return error
+                }
+            }
+            group.addTask {
+                await stop.value(ifCancelled: ())
+                return nil
+            }
+            defer { group.cancelAll() }
+            return await group.next() ?? nil
+        }
+    }
+
+    private func send(_ type: String, _ id: String?, _ members: [JSONValue.Member]) async throws {
+        guard await checkCredential() else { throw CancellationError() }
+        let text = JSONValue.object([("type", .string(type)), ("id", .string(id))] + members).jsonText
+        guard unsentBytes.acquire(text.utf8.count, for: context.holder) else {
+            await socket.close(code: 1_013, reason: "Too much data is unread. Reconnect and resume from your cursors.")
+            throw CancellationError()
+        }
+        defer { unsentBytes.release(text.utf8.count, for: context.holder) }
+        try await socket.send(.text(text))
+    }
+
+    private func describe(_ error: any Error) -> JSONValue {
+        var problem =
+            error as? Problem ?? (error as? OrchestraError).map { Problem($0) }
+            ?? Problem(.internalServerError, "internalError", "The request failed because of an internal error.")
+        if problem.isInternal, !services.access.isOpen {
+            services.logger.debug("A WebSocket request failed", metadata: ["error": "\(problem.detail)"])
+            (problem.detail, problem.nextStep) = (
+                "The cluster cannot handle this request right now.", "Retry in a moment."
+            )
+        }
+        let message = problem.isInternal ? Secrets.shared.redacting(problem.detail) : problem.detail
+        return ["code": .string(problem.code), "message": .string(message), "nextStep": .string(problem.nextStep)]
+    }
+}

@@ -1,0 +1,129 @@
+import OrchestraCore
+public import OrchestraModels
+public import OrchestraWorkflows
+import Synchronization
+
+/// The built-in workflow that changes a ``KnowledgeCollection``.
+///
+/// While it runs, its query value `progress` is a ``Progress``.
+public struct KnowledgeUpdate: Workflow {
+    /// The workflow's name, which is `knowledge-update`.
+    public static let name = "knowledge-update"
+    /// Callers start it only through ``KnowledgeCollection``, which checks their permissions.
+    public static let isPublic = false
+    /// The number of batches that are indexed at the same time.
+    private static let concurrency = 4
+
+    /// The work that an update has done so far.
+    public struct Progress: Codable, Sendable, Hashable {
+        /// The number of units that are complete.
+        public var completed: Int
+        /// The total number of units.
+        public var total: Int
+        /// The kind of unit, which is `documents` or `chunks`.
+        public var unit: String
+    }
+
+    /// The result of an update.
+    public struct Report: Codable, Sendable, Hashable {
+        /// The number of documents that were new or had changed.
+        public var indexed = 0
+        /// The number of documents that were skipped because they had not changed.
+        public var unchanged = 0
+        /// The number of documents that were removed.
+        public var removed = 0
+        /// The number of chunks that were written.
+        public var chunks = 0
+        /// The tokens that the embedding model has reported, or `nil` if there were none.
+        public var usage: TokenUsage?
+
+        static func + (left: Report, right: Report) -> Report {
+            Report(
+                indexed: left.indexed + right.indexed, unchanged: left.unchanged + right.unchanged,
+                removed: left.removed + right.removed, chunks: left.chunks + right.chunks,
+                usage: left.usage + right.usage)
+        }
+    }
+
+    struct Batch: Codable, Sendable {
+        var documents: OffloadedValue<[KnowledgeDocument]>
+        var count: Int
+    }
+
+    enum Operation: Codable, Sendable {
+        case add([Batch], OffloadedValue<KnowledgeIndexer.Removal>?)
+        case remove(OffloadedValue<KnowledgeIndexer.Removal>)
+        case reindex
+        case delete
+    }
+
+    var collection: String
+    var operation: Operation
+    var budget: Budget?
+
+    /// Updates have a low priority, and those of one collection run one at a time.
+    public var scheduling: Scheduling {
+        Scheduling(priority: .low, flowControl: FlowControl(key: collection, concurrency: 1))
+    }
+
+    /// Runs the update.
+    public func run(_ context: WorkflowContext) async throws -> Report {
+        switch operation {
+        case .add(let batches, let removal):
+            let total = batches.reduce(0) { $0 + $1.count }
+            let completed = Mutex(0)
+            try report(Progress(completed: 0, total: total, unit: "documents"), context)
+            _ = try await perform(.prepare, "prepare", context)
+            let reports = try await context.map(batches, concurrency: KnowledgeUpdate.concurrency) { index, batch in
+                let result = try await perform(.index(batch.documents), "index \(index + 1)", context).report
+                let count = completed.withLock { count in
+                    count += batch.count
+                    return count
+                }
+                try report(Progress(completed: count, total: total, unit: "documents"), context)
+                return result
+            }
+            return reports.reduce(try await perform(.clean(removal), "clean up", context).report, +)
+        case .remove(let removal): return try await perform(.clean(removal), "remove", context).report
+        case .reindex: return try await reindex(context)
+        case .delete: return try await perform(.delete, "delete", context).report
+        }
+    }
+
+    private func reindex(_ context: WorkflowContext) async throws -> Report {
+        guard let target = try await perform(.prepareCopy, "prepare", context).target else { return Report() }
+        var (result, cursor, page): (Report, String?, Int) = (Report(), nil, 0)
+        repeat {
+            try report(
+                Progress(completed: result.chunks, total: max(target.chunkCount, result.chunks), unit: "chunks"),
+                context)
+            page += 1
+            let outcome = try await perform(.copy(to: target, after: cursor), "index \(page)", context)
+            (result, cursor) = (result + outcome.report, outcome.next)
+        } while cursor != nil
+        _ = try await perform(.activate(target), "switch", context)
+        return result
+    }
+
+    private func report(_ progress: Progress, _ context: WorkflowContext) throws {
+        try context.setQueryValue(progress, for: "progress")
+        context.setCustomStatus("\(progress.completed) of \(progress.total) \(progress.unit)")
+    }
+
+    private func perform(
+        _ action: KnowledgeIndexer.Action, _ step: String, _ context: WorkflowContext
+    ) async throws -> KnowledgeIndexer.Outcome {
+        try await context.executeActivity(
+            KnowledgeIndexer.activity, .init(collection: collection, action: action, budget: budget), step: step,
+            timeout: .hours(6))
+    }
+}
+
+extension KnowledgeUpdate: CleanupWorkflow {
+    package var freesStorage: Bool {
+        switch operation {
+        case .remove, .delete: true
+        case .add, .reindex: false
+        }
+    }
+}

@@ -1,0 +1,147 @@
+import OrchestraCore
+import OrchestraGrains
+
+/// The default vector store, which needs no setup and serves collections of up to about 100,000 chunks.
+///
+/// A collection's documents are spread over 256 grains, so they are as durable as all other state. Each worker indexes
+/// the grains that it needs in its own memory, and reloads one only after it has changed. A search compares the query
+/// with every vector. Vectors are stored with 8 bits for each component, so similarities are accurate to about 0.01.
+public struct EmbeddedVectorStore: VectorStore {
+    private static let bucketCount: Int32 = 256
+    /// The size above which the documents for one bucket are sent in several commands, in bytes.
+    private static let commandSize = 256 << 10
+
+    /// The store's name, which is `embedded`.
+    public let name = "embedded"
+    private let cache: SegmentCache
+
+    /// Creates a store.
+    ///
+    /// - Parameter cacheSize: The memory for indexes on each worker, in bytes. It should hold all collections that are
+    ///   in frequent use. The default is 1 GiB.
+    public init(cacheSize: Int = 1 << 30) { cache = SegmentCache(capacity: cacheSize) }
+
+    public func write(_ documents: [VectorDocument], to collection: VectorCollection) async throws {
+        let groups = Dictionary(grouping: documents) { EmbeddedVectorStore.bucket(of: $0.id) }
+        try await change(Array(groups.keys), in: collection) { number, bucket in
+            var (pending, size): ([StoredDocument], Int) = ([], 0)
+            for document in groups[number, default: []].map(StoredDocument.init) {
+                let bytes = try MessageCoding.encode(document).count
+                if !pending.isEmpty, size + bytes > EmbeddedVectorStore.commandSize {
+                    _ = try await bucket.send(DocumentBucket.Write(documents: pending))
+                    (pending, size) = ([], 0)
+                }
+                pending.append(document)
+                size += bytes
+            }
+            return try await bucket.send(DocumentBucket.Write(documents: pending))
+        }
+    }
+
+    public func delete(_ ids: [String], from collection: VectorCollection) async throws {
+        let groups = Dictionary(grouping: ids, by: EmbeddedVectorStore.bucket)
+        try await change(Array(groups.keys), in: collection) { number, bucket in
+            try await bucket.send(DocumentBucket.Delete(ids: groups[number, default: []]))
+        }
+    }
+
+    public func deleteAll(in collection: VectorCollection) async throws {
+        try await change(collection.usedBuckets().map(\.number), in: collection) { _, bucket in
+            try await bucket.send(DocumentBucket.Delete(ids: nil))
+        }
+    }
+
+    public func read(_ id: String, from collection: VectorCollection) async throws -> VectorDocument? {
+        let bucket = try collection.bucket(EmbeddedVectorStore.bucket(of: id))
+        return try await bucket.query(ReadRecords<StoredDocument>(id: id)).value.records.first.map {
+            VectorDocument(
+                id: $0.id, version: $0.version, metadata: $0.metadata, chunks: $0.chunks.map(\.withoutVector))
+        }
+    }
+
+    public func versions(of ids: [String], in collection: VectorCollection) async throws -> [String: String] {
+        let slots = try await Array(Dictionary(grouping: ids, by: EmbeddedVectorStore.bucket)).concurrentMap { group in
+            try await collection.bucket(group.key).query(DocumentBucket.Describe(ids: group.value)).value
+        }
+        return Dictionary(slots.joined().map { ($0.id, $0.summary.version) }) { first, _ in first }
+    }
+
+    public func list(_ collection: VectorCollection, after cursor: String?) async throws -> VectorListing {
+        var remaining = try await collection.usedBuckets().map(\.number).drop { $0 <= cursor.flatMap(Int.init) ?? -1 }
+        var page = VectorListing(entries: [], next: nil)
+        while page.entries.count < 100, let number = remaining.popFirst() {
+            page.entries += try await collection.bucket(number).query(DocumentBucket.Describe()).value.map {
+                VectorListing.Entry(id: $0.id, version: $0.summary.version, chunkCount: $0.summary.chunkCount)
+            }
+            page.next = remaining.isEmpty ? nil : "\(number)"
+        }
+        return page
+    }
+
+    @concurrent
+    public func search(_ query: VectorQuery, in collection: VectorCollection) async throws -> [VectorMatch] {
+        let segments = try await collection.usedBuckets().concurrentMap(width: 4) { status in
+            let bucket = try collection.bucket(status.number)
+            return try await cache.segment(bucket.id.key, revision: status.revision) {
+                SearchSegment(
+                    try await bucket.records(StoredDocument.self, id: \.id), dimensions: collection.dimensions)
+            }
+        }
+        return segments.search(query)
+    }
+
+    private static func bucket(of id: String) -> Int { Int(partition(forKey: id.utf8, count: bucketCount)) }
+
+    /// Changes buckets, and waits until the directory has their revisions, so that the next search sees the changes.
+    private func change(
+        _ numbers: [Int], in collection: VectorCollection,
+        _ send: @escaping @Sendable (Int, GrainReference<DocumentBucket>) async throws -> BucketDirectory.Status
+    ) async throws {
+        let statuses = try await numbers.concurrentMap { try await send($0, collection.bucket($0)) }
+        if !statuses.isEmpty { _ = try await collection.directory().send(BucketDirectory.Update(buckets: statuses)) }
+    }
+}
+
+extension VectorCollection {
+    private var key: String { (tenant.map { "~\($0)~" } ?? "") + "knowledge/\(name)" }
+
+    fileprivate func directory() throws -> GrainReference<BucketDirectory> {
+        try cluster.acrossTenants.grain(BucketDirectory.self, key: key)
+    }
+
+    fileprivate func usedBuckets() async throws -> [BucketDirectory.Status] {
+        try await directory().query(BucketDirectory.Read()).value
+    }
+
+    fileprivate func bucket(_ number: Int) throws -> GrainReference<DocumentBucket> {
+        try cluster.acrossTenants.grain(DocumentBucket.self, key: "\(key)/\(number)")
+    }
+}
+
+extension StoredDocument {
+    fileprivate init(_ document: VectorDocument) {
+        self.init(
+            id: document.id, version: document.version, metadata: document.metadata,
+            chunks: document.chunks.map {
+                Chunk(
+                    title: $0.title, text: $0.text, line: $0.line,
+                    vector: $0.vector.isEmpty ? nil : QuantizedVector($0.vector))
+            })
+    }
+}
+
+extension Array where Element: Sendable {
+    /// Transforms up to `width` elements at a time, and returns the results in any order.
+    fileprivate func concurrentMap<Output: Sendable>(
+        width: Int = 64, _ transform: @escaping @Sendable (Element) async throws -> Output
+    ) async throws -> [Output] {
+        try await withThrowingTaskGroup(of: Output.self) { group in
+            var outputs: [Output] = []
+            for (index, element) in enumerated() {
+                if index >= width, let output = try await group.next() { outputs.append(output) }
+                group.addTask { try await transform(element) }
+            }
+            return try await group.reduce(into: outputs) { $0.append($1) }
+        }
+    }
+}

@@ -1,0 +1,55 @@
+import Synchronization
+
+/// The search indexes that a worker has built, with the least recently used evicted first.
+final class SegmentCache: Sendable {
+    private struct Entry {
+        var revision: Int
+        /// The task is unstructured, because all concurrent searches share it and any of them may be cancelled.
+        var loading: Task<SearchSegment, any Error>
+        var size = 0
+        var lastUse: Int
+    }
+
+    private struct State {
+        var entries: [String: Entry] = [:]
+        var size = 0
+        var uses = 0
+    }
+
+    private let capacity: Int
+    private let state = Mutex(State())
+
+    /// Creates a cache that holds about `capacity` bytes.
+    init(capacity: Int) { self.capacity = capacity }
+
+    /// Returns the segment with a key if it has been loaded at this revision or a later one, and otherwise loads it.
+    func segment(
+        _ key: String, revision: Int, load: @escaping @Sendable () async throws -> SearchSegment
+    ) async throws -> SearchSegment {
+        let loading = state.withLock { state in
+            state.uses += 1
+            if let entry = state.entries[key], entry.revision >= revision {
+                state.entries[key]?.lastUse = state.uses
+                return entry.loading
+            }
+            let entry = Entry(revision: revision, loading: Task { try await load() }, lastUse: state.uses)
+            state.size -= state.entries.updateValue(entry, forKey: key)?.size ?? 0
+            return entry.loading
+        }
+        let result = await loading.result
+        state.withLock { state in
+            guard let entry = state.entries[key], entry.loading == loading, entry.size == 0 else { return }
+            guard case .success(let segment) = result else { return state.entries[key] = nil }
+            state.entries[key]?.size = segment.size + 1_000
+            state.size += segment.size + 1_000
+            guard state.size > capacity else { return }
+            // Evict a tenth at once, so that sorting is rare.
+            for (key, entry) in state.entries.sorted(by: { $0.value.lastUse < $1.value.lastUse })
+            where state.size > capacity / 10 * 9 && entry.size > 0 {
+                state.entries[key] = nil
+                state.size -= entry.size
+            }
+        }
+        return try result.get()
+    }
+}

@@ -1,0 +1,51 @@
+import OrchestraCore
+import OrchestraGrains
+import OrchestraKnowledge
+import OrchestraSessions
+import OrchestraWorkflows
+
+/// One step of a ``BatchOperation``, which a worker performs.
+enum BatchTask: Codable, Sendable {
+    case count([Sweep])
+    case apply(Sweep, after: GrainSearch.Place?)
+    /// Deletes the session and the private memories of a user.
+    case deleteOwnGrains(of: String)
+    case deleteKnowledge
+
+    struct Outcome: Codable, Sendable {
+        var report = BatchOperation.Report()
+        var next: GrainSearch.Place?
+    }
+
+    static let activity = Activity("orchestra.batch") { (task: BatchTask, context) -> Outcome in
+        do {
+            return try await task.perform(context)
+        } catch let error as OrchestraError {
+            throw error.retryableIfTimedOut
+        }
+    }
+
+    private func perform(_ context: ActivityContext) async throws -> Outcome {
+        let (cluster, tenant) = (context.cluster, Tenant(owning: context.workflowID))
+        var outcome = Outcome()
+        switch self {
+        case .count(let sweeps):
+            for sweep in sweeps { outcome.report.matched += try await sweep.count(cluster) }
+        case .apply(let sweep, let cursor):
+            let requestID = "batch-" + shortDigest(of: context.idempotencyKey)
+            (outcome.report, outcome.next) = try await sweep.apply(after: cursor, requestID: requestID, cluster)
+        case .deleteOwnGrains(let name):
+            for user in Caller.identities(named: name, in: tenant) {
+                let session = try GrainID(type: SessionParts.sessionType, key: SessionParts.sessionKey(of: user))
+                try await cluster.erase(.everything, in: session)
+                let memories = tenant.key(MemoryScope.user.key(for: user))
+                try await cluster.erase(.everything, in: GrainID(type: KnowledgeParts.memoryType, key: memories))
+            }
+        case .deleteKnowledge:
+            for collection in try await cluster.knowledgeCollections() {
+                _ = try await cluster.knowledge(collection.name).delete().result()
+            }
+        }
+        return outcome
+    }
+}

@@ -1,0 +1,155 @@
+import OrchestraAgents
+package import OrchestraCore
+package import OrchestraGrains
+import OrchestraKnowledge
+import OrchestraSessions
+package import OrchestraWorkflows
+
+/// A search, and a command for each of its matches. A batch operation consists of one or more sweeps.
+package enum Sweep: Codable, Sendable {
+    case workflows(WorkflowFilter, BatchOperation.Action)
+    /// Erases a user's data, or all data if `user` is `nil`, from the built-in grains of one type.
+    case grains(type: String, user: String?)
+
+    private static let pageSize = 500
+
+    /// Returns the number of matches.
+    package func count(_ cluster: OrchestraClient) async throws(OrchestraError) -> Int {
+        var (count, cursor): (Int, GrainSearch.Place?) = (0, nil)
+        repeat {
+            let page = try await matches(after: cursor, limit: 1_000, cluster)
+            (count, cursor) = (count + page.keys.count, page.next)
+        } while cursor != nil
+        return count
+    }
+
+    /// Sends the command to one page of matches. Repeating the call with the same `requestID` has no further effect.
+    ///
+    /// - Returns: The counts, and the cursor of the next page if there is one.
+    package func apply(
+        after cursor: GrainSearch.Place?, requestID: String, _ cluster: OrchestraClient
+    ) async throws -> (report: BatchOperation.Report, next: GrainSearch.Place?) {
+        let page = try await matches(after: cursor, limit: Sweep.pageSize, cluster)
+        let report = try await withThrowingTaskGroup(of: BatchOperation.Report.self) { group in
+            for key in page.keys { group.addTask { try await apply(to: key, requestID: requestID, cluster) } }
+            return try await group.reduce(into: BatchOperation.Report()) { $0.add($1) }
+        }
+        return (report, page.next)
+    }
+
+    private func apply(to key: String, requestID: String, _ cluster: OrchestraClient) async throws(OrchestraError)
+        -> BatchOperation.Report
+    {
+        var report = BatchOperation.Report()
+        do {
+            guard try await !isProtectedBatch(key, cluster) else { return report }
+            try await send(to: key, requestID: requestID, cluster)
+            report.applied = 1
+        } catch {
+            // A turn can time out only because its silo is busy.
+            if error.code == .turnTimedOut { throw OrchestraError(.unavailable, error.message, cause: error) }
+            guard error.isDefiniteRejection else { throw error.retryableIfTimedOut }
+            (report.skipped, report.errors) = (1, ["\(key): \(error.message.truncated(toBytes: 300))"])
+        }
+        return report
+    }
+
+    /// Returns whether a match is a running batch operation that the sweep must leave alone. This keeps a broad filter
+    /// from interrupting a deletion. A filter with the name `batch-operation` still matches it.
+    private func isProtectedBatch(_ key: String, _ cluster: OrchestraClient) async throws(OrchestraError) -> Bool {
+        guard case .workflows(let filter, _) = self, filter.name == nil, key.contains(BatchOperation.idPrefix) else {
+            return false
+        }
+        do {
+            let status = try await cluster.grain(WorkflowGrain.self, key: key).query(GetStatus()).value
+            return status.workflow == BatchOperation.name && !status.isFinished
+        } catch {
+            guard error.code == .notFound else { throw error }
+            return false
+        }
+    }
+
+    private func matches(
+        after cursor: GrainSearch.Place?, limit: Int, _ cluster: OrchestraClient
+    ) async throws(OrchestraError) -> (keys: [String], next: GrainSearch.Place?) {
+        let tenant = cluster.tenant ?? .none
+        var search: GrainSearch
+        switch self {
+        case .workflows(let filter, _): search = try filter.search(in: tenant, query: nil, limit: limit)
+        case .grains(let type, let user):
+            search = GrainSearch(try GrainType(type), query: nil, limit: limit)
+            // Sessions and shared memories have the data of several users, so only effects have an owner.
+            if let user, type == EffectRecord.type.name { search.owners = Sweep.owners(named: user, cluster) }
+        }
+        (search.tenant, search.after) = (tenant, cursor)
+        let found: FoundGrains
+        do { found = try await cluster.find(search, timeout: .seconds(30)) } catch { throw error.retryableIfTimedOut }
+        guard found.isComplete else {
+            throw OrchestraError(
+                .unavailable, "A partition is moving or unavailable.",
+                nextStep: "Try again in a moment. If this persists, run `doctor`.")
+        }
+        let places = found.grains.map(\.place)
+        return (places.map(\.key), places.count == limit ? places.last : nil)
+    }
+
+    private func send(to key: String, requestID: String, _ cluster: OrchestraClient) async throws(OrchestraError) {
+        let timeout = Duration.seconds(30)
+        switch self {
+        case .grains(let type, let user):
+            let source: EraseData.Source = user.map { .user(owners: Sweep.owners(named: $0, cluster)) } ?? .everything
+            try await cluster.erase(source, in: GrainID(type: GrainType(type), key: key))
+        case .workflows(_, let action):
+            // The workflow must apply the rules for users, such as that a non-public workflow cannot be reset.
+            let user = cluster.acting(as: cluster.caller.changing { $0.isDirect = true }, in: cluster.tenant)
+            let workflow = try user.grain(WorkflowGrain.self, key: key)
+            switch action {
+            case .cancel(let reason): _ = try await workflow.send(Cancel(reason: reason), timeout: timeout)
+            case .reset(let step): _ = try await workflow.send(Reset(to: step), timeout: timeout, requestID: requestID)
+            case .signal(let name, let value):
+                _ = try await workflow.send(
+                    DeliverSignal(name, text: Payload(value)), timeout: timeout, requestID: requestID)
+            case .delete:
+                do throws(OrchestraError) {
+                    _ = try await workflow.send(DeleteWorkflow(), timeout: timeout)
+                } catch {
+                    // The workflow may have been deleted with its parent.
+                    guard error.code == .notFound else { throw error }
+                }
+            }
+        }
+    }
+
+    private static func owners(named user: String, _ cluster: OrchestraClient) -> [String] {
+        Caller.identities(named: user, in: cluster.tenant ?? .none).compactMap(\.ownerID)
+    }
+}
+
+extension BatchOperation.Subject {
+    /// Returns the sweeps in the order in which they run.
+    ///
+    /// - Parameter time: The time at which the operation was accepted. Workflows from that time on do not match, so
+    ///   that the sweep ends.
+    package func sweeps(startingAt time: Timestamp) -> [Sweep] {
+        let types = [EffectRecord.type, KnowledgeParts.memoryType, SessionParts.sessionType].map(\.name)
+        switch self {
+        case .workflows(var filter, let action):
+            filter.until = min(filter.until ?? time, time)
+            return [.workflows(filter, action)]
+        case .user(let name):
+            return [.workflows(WorkflowFilter(owner: name, until: time), .delete)]
+                + types.map { .grains(type: $0, user: name) }
+        case .tenant:
+            return [.workflows(WorkflowFilter(until: time), .delete)] + types.map { .grains(type: $0, user: nil) }
+        }
+    }
+}
+
+extension OrchestraClient {
+    func erase(_ source: EraseData.Source, in grain: GrainID) async throws(OrchestraError) {
+        let request = GrainCallRequest(
+            requestID: GeneratedRequestID.make(for: .seconds(30)), grain: grain, kind: .command, method: EraseData.name,
+            payload: try MessageCoding.encode(EraseData(source)), timeLeft: .seconds(30))
+        _ = try await handler.handle(request)
+    }
+}

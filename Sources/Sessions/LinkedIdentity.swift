@@ -1,0 +1,171 @@
+package import OrchestraCore
+package import OrchestraGrains
+import OrchestraWorkflows
+
+/// The grain that records which user an account of an external system, such as `discord:42`, is linked to.
+package struct LinkedIdentity: Grain, Codable {
+    package static let type: GrainType = "linked-identity"
+    private static let maximumRequesters = 1_000
+
+    /// A user's permission for an external account to act as that user.
+    package struct Link: Codable, Sendable {
+        /// The user's encoded identity.
+        package let caller: String?
+        package let scopes: [String]
+        package let grant: Grant
+        let session: String
+    }
+
+    private var link: Link?
+    /// The requester ids of all users that the account has been linked to. Unlinking must not let a person approve
+    /// their own request.
+    package private(set) var requesters: [String] = []
+
+    package init() {}
+
+    /// The link, unless it has expired. The reader must still check its API key.
+    package var currentLink: Link? { link.flatMap { $0.grant.hasExpired(at: .now) ? nil : $0 } }
+
+    struct Attach: GrainCommand {
+        typealias Reply = NoReply
+        var identity: String
+        var link: Link
+    }
+
+    struct Detach: GrainCommand {
+        typealias Reply = NoReply
+        var session: String
+    }
+
+    struct Read: GrainQuery {
+        typealias Reply = LinkedIdentity
+    }
+
+    package static let handlers = Handlers<Self> {
+        Command(Attach.self) { account, attach, turn in
+            if let id = try Caller(encoded: attach.link.caller).requesterID, !account.requesters.contains(id) {
+                guard account.requesters.count < maximumRequesters else {
+                    throw OrchestraError(.quotaExceeded, "This account has been linked to too many users.")
+                }
+                account.requesters.append(id)
+            }
+            if let earlier = account.link?.session, earlier != attach.link.session {
+                try turn.tell(
+                    SessionGrain.SetIdentity(identity: attach.identity, isLinked: false), to: SessionGrain.type,
+                    key: earlier, acrossTenants: true)
+            }
+            account.link = attach.link
+            return NoReply()
+        }
+        Command(Detach.self) { account, detach, _ in
+            if account.link?.session == detach.session { account.link = nil }
+            return NoReply()
+        }
+        Query(Read.self) { account, _ in account }
+    }
+}
+
+/// The grain of one link code. Its key is a digest of the code.
+struct LinkCode: Grain, Codable {
+    static let type: GrainType = "link-code"
+    static let lifetime = Duration.minutes(10)
+
+    private var link: LinkedIdentity.Link?
+    private var expiresAt: Timestamp?
+    /// The id of the attempt that has used the code. Only that attempt may repeat the redemption.
+    private var redeemedBy: String?
+
+    struct Issue: GrainCommand {
+        /// The time at which the code expires.
+        typealias Reply = Timestamp
+        var link: LinkedIdentity.Link
+    }
+
+    struct Redeem: GrainCommand {
+        typealias Reply = LinkedIdentity.Link
+        var attempt: String
+    }
+
+    static let handlers = Handlers<Self> {
+        Command(Issue.self) { code, issue, turn in
+            (code.link, code.expiresAt) = (issue.link, turn.now + lifetime)
+            try turn.schedule("expire", at: turn.now + lifetime)
+            return turn.now + lifetime
+        }
+        Command(Redeem.self) { code, redeem, turn in
+            guard let link = code.link, turn.now < code.expiresAt ?? turn.now,
+                code.redeemedBy == nil || code.redeemedBy == redeem.attempt
+            else {
+                throw OrchestraError(
+                    .notFound, "The link code is unknown, has expired or was already used.",
+                    nextStep: "Create a new code with POST /v1/me/link-codes.")
+            }
+            code.redeemedBy = redeem.attempt
+            return link
+        }
+        Reminder("expire") { _, turn in turn.deleteState() }
+    }
+}
+
+extension UserSession {
+    /// Creates a one-time code with which an external account can be linked to this user.
+    ///
+    /// - Parameter scopes: The scopes of the user's credential, which limit those of the linked account.
+    package func makeLinkCode(scopes: [String]) async throws(OrchestraError) -> (code: String, expiresAt: Timestamp) {
+        guard caller.isRestricted else {
+            throw OrchestraError(
+                .forbidden, "An anonymous caller cannot link an account.", nextStep: "Send an API key or a token.")
+        }
+        let code = Hexadecimal.random(byteCount: 12)
+        let link = LinkedIdentity.Link(
+            caller: caller.encoded, scopes: scopes, grant: Grant(caller, now: .now), session: grain.id.key)
+        return (
+            code, try await cluster.grain(LinkCode.self, key: shortDigest(of: code)).send(LinkCode.Issue(link: link))
+        )
+    }
+
+    /// Removes the link of an external account. It does nothing if the account is linked to another user.
+    package func unlink(_ identity: String) async throws(OrchestraError) {
+        _ = try await cluster.grain(LinkedIdentity.self, key: shortDigest(of: identity))
+            .send(LinkedIdentity.Detach(session: grain.id.key))
+        _ = try await grain.send(SessionGrain.SetIdentity(identity: identity, isLinked: false))
+    }
+}
+
+extension OrchestraClient {
+    /// Deletes the subscriptions and links of the key holder and the token subject with a name, and counts them.
+    package func revokeGrants(of user: String, in tenant: Tenant) async throws(OrchestraError) -> (
+        subscriptions: Int, identities: Int
+    ) {
+        var counts = (subscriptions: 0, identities: 0)
+        for authentication in [Caller.Authentication.key, .token] {
+            let caller = Caller(tenant: tenant == .none ? nil : tenant.name, user: user).changing {
+                $0.authentication = authentication
+            }
+            let session = try UserSession(of: caller, cluster: self)
+            let state = try await session.grain.query(SessionGrain.Read()).value
+            for subscription in state.subscriptions { try await session.unsubscribe(id: subscription.id) }
+            for identity in state.identities { try await session.unlink(identity) }
+            counts = (counts.subscriptions + state.subscriptions.count, counts.identities + state.identities.count)
+        }
+        return counts
+    }
+
+    package func linkedIdentity(_ identity: String) async throws(OrchestraError) -> LinkedIdentity {
+        try await grain(LinkedIdentity.self, key: shortDigest(of: identity)).query(LinkedIdentity.Read()).value
+    }
+
+    /// Links an external account to the user who created a code, and returns that user.
+    ///
+    /// - Parameter requestID: An id that lets the same request be repeated after a failure.
+    package func link(_ identity: String, code: String, requestID: String) async throws(OrchestraError) -> Caller {
+        let link = try await grain(LinkCode.self, key: shortDigest(of: code.trimmingWhiteSpace().lowercased()))
+            .send(LinkCode.Redeem(attempt: shortDigest(of: identity, requestID)))
+        // The session lists the account first, so that a link can never be active without being visible.
+        _ = try await grain(SessionGrain.self, key: link.session)
+            .send(SessionGrain.SetIdentity(identity: identity, isLinked: true))
+        _ = try await grain(LinkedIdentity.self, key: shortDigest(of: identity))
+            .send(LinkedIdentity.Attach(identity: identity, link: link))
+        return try Caller(encoded: link.caller)
+    }
+}

@@ -1,0 +1,59 @@
+package import OrchestraCore
+import OrchestraWorkflows
+
+/// A user's or group's interest in some topics. Matching notifications go to the inbox and, if set, to a webhook.
+package struct Subscription: Codable, Sendable {
+    private static let maximumTopics = 20
+
+    package let id: String
+    /// The topics, or patterns such as `approval.*` and `*`.
+    let topics: [String]
+    package internal(set) var webhook: Webhook?
+    var subscriber: Subscriber
+    var grant: Grant
+    let createdAt: Timestamp
+    /// The reason why the subscription receives nothing, or `nil` if it is enabled.
+    var disabledReason: String?
+
+    /// Returns the reason why the subscription is inactive, or `nil` if it is active.
+    func inactiveReason(at now: Timestamp) -> String? {
+        disabledReason ?? (grant.hasExpired(at: now) ? "The subscription has expired." : nil)
+    }
+
+    /// The representation in the HTTP API, without secrets.
+    package var json: JSONValue {
+        [
+            "id": .string(id), "topics": .array(topics.map(JSONValue.string)), "url": .string(webhook?.url),
+            "createdAt": .time(createdAt), "expiresAt": .time(grant.expiresAt),
+            "readsAllWorkflows": .bool(subscriber.readsAllWorkflows),
+            "disabledReason": .string(inactiveReason(at: .now)),
+        ]
+    }
+
+    /// Checks the topics of a new subscription.
+    ///
+    /// - Throws: ``OrchestraError`` with `invalidArgument` for a malformed pattern or a misspelled built-in topic.
+    static func check(topics: [String]) throws(OrchestraError) {
+        let builtIn = NotificationEvent.BuiltInTopic.allCases.map(\.rawValue)
+        let advice =
+            "Use 1 to \(maximumTopics) topics of the application, patterns such as approval.* and *, or these topics: "
+            + "\(builtIn.joined(separator: ", "))."
+        guard (1...maximumTopics).contains(topics.count) else {
+            throw OrchestraError(.invalidArgument, "The subscription has \(topics.count) topics.", nextStep: advice)
+        }
+        for pattern in topics where pattern != "*" {
+            guard NotificationEvent.isValid(topic: pattern.hasSuffix(".*") ? String(pattern.dropLast(2)) : pattern),
+                !NotificationEvent.BuiltInTopic.reserves(pattern + ".") || builtIn.contains(where: [pattern].match)
+            else {
+                throw OrchestraError(.invalidArgument, "\"\(pattern.prefix(100))\" is not a topic.", nextStep: advice)
+            }
+        }
+    }
+}
+
+extension Collection<String> {
+    /// Returns whether one of these patterns matches a topic.
+    func match(_ topic: String) -> Bool {
+        contains { $0 == topic || $0.hasSuffix("*") && topic.hasPrefix($0.dropLast()) }
+    }
+}

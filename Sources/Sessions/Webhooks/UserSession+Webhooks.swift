@@ -1,0 +1,79 @@
+package import OrchestraCore
+import OrchestraGrains
+import OrchestraWorkflows
+
+/// Rotates secrets, and lists and replays deliveries.
+extension UserSession {
+    /// Gives a webhook a new secret. Deliveries are also signed with the old one until `overlap` has passed.
+    package func rotateSecret(
+        of id: String, overlap: Duration, requestID: String?
+    ) async throws(OrchestraError) -> Subscription {
+        try await subscription(id).checkControl(by: subscriber)
+        let rotate = SessionGrain.RotateSecret(id: id, secret: WebhookSignature.makeSecret(), overlap: overlap)
+        return try await grain.send(rotate, requestID: requestID)
+    }
+
+    /// Returns the deliveries of the notifications on one page of the inbox, in their HTTP representation.
+    package func deliveries(
+        of id: String, after cursor: Int, limit: Int
+    ) async throws -> (deliveries: [JSONValue], page: InboxPage) {
+        let subscription = try await subscription(id)
+        _ = try subscription.requiredWebhook()
+        let page = try await notifications(after: cursor, limit: limit)
+        let found = try await withThrowingTaskGroup(of: (Int, JSONValue).self) { group in
+            for entry in page.entries where entry.webhooks.contains(id) {
+                group.addTask { (entry.sequence, try await describeDelivery(of: entry, to: subscription)) }
+            }
+            return try await group.reduce(into: []) { $0.append($1) }
+        }
+        return (found.sorted { $0.0 < $1.0 }.map(\.1), page)
+    }
+
+    /// Sends a notification to a webhook again, under the same id. A pending delivery makes its next attempt now.
+    ///
+    /// - Returns: The delivery's id.
+    package func replay(_ sequence: Int, to id: String) async throws(OrchestraError) -> String {
+        let subscription = try await subscription(id)
+        _ = try subscription.requiredWebhook()
+        if let problem = subscription.inactiveReason(at: .now) {
+            throw OrchestraError(.conflict, "The subscription is disabled. \(problem)", nextStep: "Renew it first.")
+        }
+        let last = try await grain.query(SessionGrain.ReadInbox()).value.last
+        let entry =
+            sequence >= 1 && sequence <= last
+            ? try await notifications(after: sequence - 1, limit: 1).entries.first : nil
+        guard let entry, entry.sequence == sequence, subscription.topics.match(entry.notification.topic),
+            subscription.subscriber.mayRead(entry.notification)
+        else {
+            throw OrchestraError(
+                .notFound, "The inbox has no notification \(sequence) that matches this subscription.",
+                nextStep: "Use the sequence number of a listed delivery or notification.")
+        }
+        let delivery = WebhookDelivery(entry.notification, to: subscription, of: grain.id.key)
+        try await cluster.signalWithStart(delivery, id: key(of: delivery), signal: WebhookDelivery.replaySignal, "")
+        return delivery.id
+    }
+
+    private func key(of delivery: WebhookDelivery) -> String { Tenant(owning: grain.id.key).key(delivery.id) }
+
+    private func describeDelivery(of entry: InboxEntry, to subscription: Subscription) async throws -> JSONValue {
+        let delivery = WebhookDelivery(entry.notification, to: subscription, of: grain.id.key)
+        var status: WebhookDelivery.Status?
+        do throws(OrchestraError) {
+            status =
+                try await cluster.workflow(WebhookDelivery.self, id: key(of: delivery))
+                .query(WebhookDelivery.Status.name, as: WebhookDelivery.Status.self) ?? WebhookDelivery.Status()
+        } catch {
+            guard error.code == .notFound else { throw error }
+            // The workflow is about to start, or it was deleted after its retention period.
+            if .now < entry.notification.timestamp + .minutes(1) { status = WebhookDelivery.Status() }
+        }
+        return [
+            "id": .string(delivery.id), "sequence": .integer(entry.sequence),
+            "notificationId": .string(entry.notification.id), "type": .string(entry.notification.topic),
+            "status": .string(status?.state.rawValue ?? "unknown"), "attempts": .integer(status?.attempts ?? 0),
+            "lastAttemptAt": .time(status?.lastAttemptAt), "nextAttemptAt": .time(status?.nextAttemptAt),
+            "lastError": .string(status?.lastError),
+        ]
+    }
+}

@@ -1,0 +1,89 @@
+import OrchestraCore
+import OrchestraGrains
+package import OrchestraHTTPClient
+package import OrchestraWorkflows
+
+/// The activity that makes one attempt to deliver a notification to a webhook.
+///
+/// It reads the URL and the secrets from the session, so that they are always current and appear in no journal.
+package struct WebhookSender: Sendable {
+    package enum Outcome: Codable, Sendable, Hashable {
+        case delivered
+        case failed(reason: String, retryAfter: Duration?)
+        /// The receiver has responded with 410, which asks the sender to disable the webhook.
+        case gone
+        /// The subscription was deleted or is inactive.
+        case stopped(reason: String)
+    }
+
+    private static let requestTimeout = Duration.seconds(15)
+
+    /// Declares the activity to silos and gateways. Workers replace it with the result of ``activity``.
+    package static let declaration = makeActivity { _, _ in
+        throw OrchestraError(.unimplemented, "This process cannot send webhooks.")
+    }
+
+    private let policy: WebhookPolicy
+    private let http: HTTPClient
+
+    package init(policy: WebhookPolicy, http: HTTPClient) { (self.policy, self.http) = (policy, http) }
+
+    package var activity: Activity<WebhookDelivery, Outcome> { WebhookSender.makeActivity(attempt) }
+
+    private static func makeActivity(
+        _ run: @escaping @Sendable (WebhookDelivery, ActivityContext) async throws -> Outcome
+    ) -> Activity<WebhookDelivery, Outcome> {
+        // An attempt mostly waits, so hundreds of slow receivers fit before attempts have to queue.
+        Activity("orchestra.webhook", concurrency: 4_096, run: run)
+    }
+
+    @Sendable private func attempt(_ delivery: WebhookDelivery, _ context: ActivityContext) async throws -> Outcome {
+        let subscription = try await context.cluster.grain(SessionGrain.self, key: delivery.session)
+            .query(SessionGrain.ReadSubscription(id: delivery.subscription)).value
+        guard let subscription, let webhook = subscription.webhook else {
+            return .stopped(reason: "The subscription was deleted.")
+        }
+        if let problem = subscription.inactiveReason(at: .now) { return .stopped(reason: problem) }
+        guard subscription.subscriber.mayRead(delivery.notification) else {
+            return .stopped(reason: "The subscriber may no longer read the notification.")
+        }
+        var request = WebhookSender.request(for: delivery, to: webhook, now: .now)
+        do throws(OrchestraError) {
+            request.allowsInternalAddresses = try policy.allowsInternalAddresses(for: webhook.url)
+        } catch {
+            return .failed(reason: error.wholeMessage, retryAfter: nil)
+        }
+        do throws(HTTPError) {
+            // Only the head is read. Releasing the stream ends a response that is large or never finishes.
+            return WebhookSender.outcome(of: try await http.stream(request).head)
+        } catch {
+            if error.kind == .cancelled { throw CancellationError() }
+            // The message of the client would reveal the internal address.
+            let refusal = "The host resolves to an internal address, and it is not in webhooks.internal.hosts."
+            return .failed(reason: error.kind == .forbidden ? refusal : error.message, retryAfter: nil)
+        }
+    }
+
+    private static func request(for delivery: WebhookDelivery, to webhook: Webhook, now: Timestamp) -> HTTPRequest {
+        let (body, timestamp) = (delivery.notification.json.jsonBytes, "\(now.millisecondsSinceEpoch / 1_000)")
+        let signatures = webhook.secrets(at: now).compactMap {
+            WebhookSignature.sign(body, id: delivery.id, timestamp: timestamp, secret: $0)
+        }
+        let headers = [
+            ("Content-Type", "application/json"), ("webhook-id", delivery.id), ("webhook-timestamp", timestamp),
+            ("webhook-signature", signatures.joined(separator: " ")),
+        ]
+        return HTTPRequest(method: "POST", url: webhook.url, headers: headers, body: body, timeout: requestTimeout)
+    }
+
+    private static func outcome(of response: HTTPResponseHead) -> Outcome {
+        switch response.status {
+        case 200..<300: .delivered
+        case 410: .gone
+        default:
+            .failed(
+                reason: "The receiver responded with status \(response.status).",
+                retryAfter: response.header("Retry-After").flatMap { UInt32($0) }.map { .seconds($0) })
+        }
+    }
+}

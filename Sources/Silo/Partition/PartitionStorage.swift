@@ -1,0 +1,410 @@
+import Logging
+import Metrics
+import OrchestraCore
+import OrchestraEventLog
+import OrchestraGrains
+import OrchestraStateStore
+
+/// Keeps a partition's local store up to date, and moves grains between that store and memory.
+///
+/// Committed changes wait in memory and are written together, so a commit never waits for the disk. A standby has no
+/// resident grains. An owner loads grains when a batch or a query needs them, and evicts them between batches.
+///
+/// # Checkpoints
+///
+/// Applying a part of the changelog twice gives the same state, so a checkpoint may be behind the store's contents. A
+/// standby's checkpoint is the offset that it has read. An owner does not read the changelog. It fetches the end offset
+/// instead, and adopts it after a later commit has succeeded. That commit proves that no other silo had taken over, so
+/// every earlier record is the owner's own, or a claim that its writer must repeat (see ``PartitionClaims``).
+///
+/// # Failures
+///
+/// After a failed write, the changes stay in memory and the write is retried. A damaged store is deleted, and the
+/// partition restarts and reads the whole changelog. If no store can be opened, all grains stay in memory.
+final class PartitionStorage: PartitionComponent {
+    /// The size of the waiting changes at which they are written without a delay, in bytes.
+    private static let flushSize = 1 << 20
+    /// The maximum number of grains that are loaded at once because their reminders are due.
+    private static let dueGrainLimit = 256
+
+    let host: PartitionHost
+    private let directory: String?
+    private let store: StoreQueue
+    /// Admits one write at a time, and keeps the store from being closed during a write.
+    private let gate: AsyncSemaphore
+    private let wake = AsyncNotification()
+
+    /// The changes that the store lacks, including those that are being written, and their total size.
+    private var unwritten: [ChangelogChange] = []
+    private(set) var unwrittenBytes = 0
+    /// The position that the store reflects when it has all changes, or `nil` while no store is open.
+    private var checkpoint: Checkpoint?
+    /// An end offset that becomes the checkpoint after a commit that starts later.
+    private var candidate: Checkpoint?
+    private var needsCandidate = false
+    private var flushAt: ContinuousClock.Instant?
+    private var hasFailedToWrite = false
+    /// The time at which deleted data was last removed from the store's write-ahead log.
+    private var logTruncatedAt: ContinuousClock.Instant?
+    /// The reason why the store must be discarded.
+    private var damage: String?
+
+    /// The number of reads in progress for each grain.
+    private var loading: [GrainID: Int] = [:]
+    /// The grains that were used since the last eviction.
+    private var recent: Set<GrainID> = []
+    /// Whether a write or a load has made more grains evictable since the last eviction.
+    private var mayEvict = false
+
+    init(host: PartitionHost) {
+        let settings = host.context.stores
+        self.host = host
+        directory = settings?.directory(of: host.number)
+        store = StoreQueue(isInline: settings?.isSimulated ?? false)
+        gate = AsyncSemaphore(limit: 1, on: host.context.time.executor)
+    }
+
+    /// The state that cannot be evicted, in bytes.
+    var pinnedBytes: Int {
+        partition.state.stored == nil ? partition.state.stateBytes : unwrittenBytes + partition.state.replies.bytes
+    }
+
+    private var decoder: ChangelogDecoder { ChangelogDecoder(context: context, logger: logger) }
+
+    // MARK: Opening and closing
+
+    /// Opens the store and restores the partition's own records from it.
+    ///
+    /// - Returns: The reader's state, which says where the changelog must be read from.
+    func open() async throws -> ChangelogReading {
+        let start = context.clocks.monotonic()
+        let beginning = ChangelogReading(tombstoneRetention: context.tombstoneRetention, start: start)
+        guard let directory, let settings = context.stores else { return beginning }
+        let range = try await context.log.watermarks(of: place(in: Topics.state))
+        let (identity, wall, logger) = (settings.identity(), context.clocks.wall(), logger)
+        // Half of the window remains for catching up.
+        let ages = Duration.seconds(-60)...beginning.window / 2
+        let opened: (checkpoint: Checkpoint?, totals: StoredTotals, records: [PartitionRecord])
+        do throws(StoreError) {
+            opened = try await store.change { store throws(StoreError) in
+                func open() throws(StoreError) -> StateStore {
+                    store = nil
+                    return try StateStore(
+                        directory: directory, identity: identity ?? "", isDurable: !settings.isSimulated)
+                }
+                do throws(StoreError) {
+                    let existing = try open()
+                    if let problem = existing.checkpoint?.problem(
+                        hasIdentity: identity != nil, end: range.high, wall, ages)
+                    {
+                        throw StoreError(.corrupt, problem)
+                    }
+                    let contents = (existing.checkpoint, try existing.totals(), try existing.partitionRecords())
+                    store = existing
+                    return contents
+                } catch {
+                    guard error.kind == .corrupt else { throw error }
+                    logger.warning(PartitionStorage.rebuilding, metadata: ["reason": "\(error)"])
+                    StateStore.delete(directory: directory)
+                    store = try open()
+                    return (nil, StoredTotals(), [])
+                }
+            }
+        } catch {
+            logger.error(
+                "Cannot open the local store. The partition keeps all its state in memory",
+                metadata: [
+                    "directory": "\(directory)", "error": "\(error)",
+                    "next": "Check that data.dir is writable and has free space.",
+                ])
+            return beginning
+        }
+        let position = opened.checkpoint ?? Checkpoint(offset: 0, completeAt: wall)
+        for item in try await executor.offload({ [decoder] in try await decoder.items(of: opened.records) }) {
+            // The progress must then come from the changelog, which proves that the changelog still has that commit.
+            if case .progress = item, position.requiredSequence > 0 { continue }
+            partition.state.restore(item)
+        }
+        partition.state.stored = StoredGrains()
+        partition.state.stored?.add(opened.totals)
+        checkpoint = position
+        return ChangelogReading(
+            tombstoneRetention: context.tombstoneRetention,
+            start: start - max(wall.duration(since: position.completeAt), .zero),
+            offset: position.offset == 0 ? 0 : max(position.offset, range.low))
+    }
+
+    private static let rebuilding: Logger.Message = "Discarding the local store. It is rebuilt from the changelog"
+
+    /// Writes the waiting changes and closes the store. A damaged store is deleted.
+    func close() async {
+        guard let directory else { return }
+        try? await flush()
+        await gate.enter {
+            let isDamaged = damage != nil
+            (unwritten, unwrittenBytes, checkpoint, candidate, flushAt, damage, recent) = (
+                [], 0, nil, nil, nil, nil, []
+            )
+            try? await store.change { store in
+                store = nil
+                if isDamaged { StateStore.delete(directory: directory) }
+            }
+        }
+    }
+
+    /// Marks the store as unusable, and stops serving from it.
+    ///
+    /// - Returns: The error with which the partition restarts.
+    @discardableResult
+    func discard(because reason: String) -> EventLogError {
+        let error = EventLogError(kind: .retriable, name: "_STATE", message: "The local store is unusable: \(reason)")
+        guard checkpoint != nil, damage == nil else { return error }
+        damage = reason
+        logger.warning(PartitionStorage.rebuilding, metadata: ["reason": "\(reason)"])
+        if partition.isServing, partition.inputError == nil { partition.inputError = error }
+        host.work.notify()
+        return error
+    }
+
+    private func use<Value: Sendable>(
+        _ operation: @escaping @Sendable (StateStore) throws(StoreError) -> Value
+    ) async throws(EventLogError) -> Value {
+        if let damage { throw discard(because: damage) }
+        do {
+            return try await store.use(operation)
+        } catch {
+            guard error.kind != .corrupt else { throw discard(because: error.description) }
+            throw EventLogError(
+                kind: .retriable, name: "_FS", message: "The local store failed: \(error)",
+                nextStep: "Check the free space and the permissions of data.dir.")
+        }
+    }
+
+    // MARK: Writing
+
+    /// Adds a page that has been read from the changelog and applied. It waits while the store is far behind.
+    func didRead(_ page: ChangelogPage) async throws(EventLogError) {
+        guard let old = checkpoint, let reading = partition.reading else { return }
+        if let damage { throw discard(because: damage) }
+        checkpoint = Checkpoint(
+            offset: reading.next, completeAt: context.clocks.wall() - (context.clocks.monotonic() - reading.completeAt),
+            requiredSequence: partition.state.sequence >= old.requiredSequence ? 0 : old.requiredSequence)
+        add(page.changes)
+        if unwrittenBytes >= 4 * PartitionStorage.flushSize { try await flush() }
+    }
+
+    /// The value to pass to ``didCommit(_:after:)``. Read it before the commit starts.
+    var pendingCheckpoint: Checkpoint? { candidate }
+
+    /// Adds the changes of a commit that has been applied to the state.
+    func didCommit(_ changes: [ChangelogChange], after confirmed: Checkpoint? = nil) {
+        guard checkpoint != nil else { return }
+        if let confirmed { (checkpoint, candidate) = (confirmed, candidate == confirmed ? nil : candidate) }
+        if case .progress = changes.last?.item { checkpoint?.requiredSequence = partition.state.sequence }
+        for case let grain? in changes.lazy.map(\.grain) { didUse(grain) }
+        needsCandidate = true
+        add(changes)
+    }
+
+    private func add(_ changes: [ChangelogChange]) {
+        unwritten += changes
+        unwrittenBytes += changes.reduce(0) { $0 + ($1.value?.count ?? 0) + 128 }
+        if flushAt == nil {
+            flushAt = context.clocks.monotonic() + partition.limits.flushInterval
+            requestTick()
+        }
+        if unwrittenBytes >= PartitionStorage.flushSize, !hasFailedToWrite { wake.notify() }
+    }
+
+    /// Starts a write if one is due, and returns the time of the next check.
+    func tick(at instant: ContinuousClock.Instant) -> ContinuousClock.Instant? {
+        guard let checkpoint else { return nil }
+        // An idle partition must renew its checkpoint too, or its store would be too old after a restart.
+        if flushAt == nil, context.clocks.wall().duration(since: checkpoint.completeAt) > context.tombstoneRetention / 4
+        {
+            (flushAt, needsCandidate) = (instant + context.tombstoneRetention / 20, true)
+        }
+        if let flushAt, flushAt <= instant { wake.notify() }
+        return flushAt
+    }
+
+    /// Writes changes in the background until the task is cancelled.
+    func run() async {
+        while directory != nil, !Task.isCancelled {
+            await wake.wait()
+            let isDue = flushAt.map { $0 <= context.clocks.monotonic() } ?? false
+            if isDue { flushAt = nil }
+            guard !Task.isCancelled, isDue || unwrittenBytes >= PartitionStorage.flushSize else { continue }
+            do {
+                try await flush()
+                hasFailedToWrite = false
+                if isDue {
+                    await fetchCandidate()
+                    try await truncateLogIfDue()
+                }
+            } catch {
+                if !hasFailedToWrite, damage == nil {
+                    logger.error(
+                        "Cannot write to the local store. Changes stay in memory", metadata: ["error": "\(error)"])
+                }
+                hasFailedToWrite = true
+                add([])
+            }
+        }
+    }
+
+    private func flush() async throws(EventLogError) {
+        let failure: EventLogError? = await gate.enter {
+            guard let checkpoint else { return nil }
+            let (changes, bytes, isStandby) = (unwritten, unwrittenBytes, partition.reading != nil)
+            do throws(EventLogError) {
+                let growth = try await use { store throws(StoreError) in
+                    guard !changes.isEmpty || store.checkpoint != checkpoint else { return StoredTotals() }
+                    let (grains, own) = changes.coalesced()
+                    return try store.write(grains, own: own, at: checkpoint)
+                }
+                unwritten = Array(unwritten.dropFirst(changes.count))
+                unwrittenBytes -= bytes
+                // An owner has counted these changes when it applied them.
+                if isStandby { partition.state.stored?.add(growth) }
+                allowEviction()
+                return nil
+            } catch {
+                return error
+            }
+        }
+        if let failure { throw failure }
+    }
+
+    /// Empties the write-ahead log periodically, because it has copies of deleted data. This also happens in an idle
+    /// partition, which writes regularly to renew its checkpoint.
+    private func truncateLogIfDue() async throws(EventLogError) {
+        let now = context.clocks.monotonic()
+        guard checkpoint != nil, logTruncatedAt.map({ now - $0 > context.tombstoneRetention / 8 }) ?? true else {
+            return
+        }
+        logTruncatedAt = now
+        try await use { store throws(StoreError) in try store.truncateLog() }
+    }
+
+    private func fetchCandidate() async {
+        guard needsCandidate, partition.isServing else { return }
+        needsCandidate = false
+        let (claim, time) = (partition.claim, context.clocks.wall())
+        guard let end = try? await context.log.watermarks(of: place(in: Topics.state)).high, partition.isServing,
+            partition.claim == claim, let checkpoint
+        else { return }
+        candidate = Checkpoint(offset: end, completeAt: time)
+        guard time.duration(since: checkpoint.completeAt) > context.tombstoneRetention / 4 else { return }
+        // Only a commit can confirm the candidate.
+        partition.positionsAheadSince = partition.positionsAheadSince ?? context.clocks.monotonic()
+        requestTick()
+    }
+
+    // MARK: Serving
+
+    /// Prepares a partition whose changelog has been read to its end for loading grains.
+    func finishRestore() async throws(EventLogError) {
+        guard let checkpoint else { return }
+        guard partition.state.sequence >= checkpoint.requiredSequence else {
+            throw discard(because: "It has commits that the changelog has lost.")
+        }
+        try await flush()
+        let capacity = 2 * partition.state.grainCount
+        let filter = try await use { store throws(StoreError) in
+            var filter = GrainFilter(capacity: capacity)
+            try store.forEachGrain { filter.insert($0) }
+            return filter
+        }
+        partition.state.stored?.filter = filter
+        partition.state.stored?.timerCursor = TimerCursor(due: Timestamp(millisecondsSinceEpoch: .min))
+    }
+
+    /// Makes grains resident. They stay resident until the caller next suspends, or until its batch has ended.
+    ///
+    /// - Throws: ``EventLogError`` if the store fails or the partition's owner has changed.
+    func load(_ grains: some Collection<GrainID>) async throws(EventLogError) {
+        let (grains, claim) = (Array(grains), partition.claim)
+        for grain in grains { loading[grain, default: 0] += 1 }
+        defer {
+            for grain in grains { loading[grain] = loading[grain].flatMap { $0 > 1 ? $0 - 1 : nil } }
+        }
+        let stored = try await use { store throws(StoreError) in
+            try grains.map { grain throws(StoreError) in try store.read(grain) }
+        }
+        let decoded = try? await executor.offload { [decoder] in
+            var decoded: [[RestoredItem]] = []
+            for grain in stored { decoded.append(try await decoder.items(of: grain)) }
+            return decoded
+        }
+        guard partition.isServing, partition.claim == claim, !Task.isCancelled else {
+            throw partition.inputError ?? .closed("The partition has stopped serving.")
+        }
+        guard let decoded else { throw discard(because: "A list cannot be decoded.") }
+        for (grain, items) in zip(grains, decoded) {
+            partition.state.load(grain, items)
+            didUse(grain)
+        }
+        context.metrics.loadedGrains.increment(by: Int64(grains.count))
+        allowEviction()
+    }
+
+    /// Records that a grain was used, so that it is evicted after the others.
+    func didUse(_ grain: GrainID) {
+        guard checkpoint != nil, partition.state.residentBytes > budget / 2 else { return }
+        if recent.count > partition.state.grains.count + 1_000 { recent = [] }
+        recent.insert(grain)
+    }
+
+    /// Evicts grains if the cache is full, and loads those whose reminders are due. Call it before each batch.
+    func prepareBatch() async throws(EventLogError) {
+        guard checkpoint != nil, partition.isServing, !partition.isDraining, partition.pending.isEmpty else { return }
+        let time = partition.state.time(at: now)
+        if exchange(&mayEvict, with: false), partition.state.residentBytes > budget {
+            let (pinned, recent, size) = (
+                changedGrains.union(loading.keys), exchange(&recent, with: []), budget / 4 * 3
+            )
+            partition.state.evict(downTo: size, pinned: pinned, recent: recent, at: time)
+        }
+        guard partition.state.hasStoredTimers(dueBy: time), let cursor = partition.state.stored?.timerCursor else {
+            return
+        }
+        let (due, next) = try await use { store throws(StoreError) in
+            try store.grains(dueBy: time, from: cursor, limit: PartitionStorage.dueGrainLimit)
+        }
+        let missing = due.filter { !partition.state.isResident($0) }
+        if !missing.isEmpty { try await load(missing) }
+        partition.state.stored?.timerCursor = next
+        requestTick()
+    }
+
+    /// Returns the partition's first matches for a search, or `nil` if the store cannot be read.
+    func search(_ wanted: GrainSearch) async -> [GrainSearch.Place]? {
+        let changed = changedGrains
+        let resident = wanted.places(among: changed, in: partition.state)
+        let stored = try? await use { store throws(StoreError) in try wanted.places(in: store, except: changed) }
+        return stored.map { resident + $0 }
+    }
+
+    /// The grains whose latest changes the store lacks.
+    private var changedGrains: Set<GrainID> { Set(unwritten.lazy.compactMap(\.grain)) }
+
+    /// This partition's share of the silo's cache, in bytes.
+    private var budget: Int { partition.limits.cacheBytes / max(host.servedPartitionCount, 1) }
+
+    private func allowEviction() {
+        mayEvict = true
+        if partition.state.residentBytes > budget { host.work.notify() }
+    }
+}
+
+extension Checkpoint {
+    /// Returns the reason why a store with this checkpoint cannot be used, if there is one.
+    fileprivate func problem(hasIdentity: Bool, end: Int64, _ now: Timestamp, _ ages: ClosedRange<Duration>) -> String?
+    {
+        if !hasIdentity { return "Kafka or librdkafka reports no topic id, so the changelog may have been replaced." }
+        if offset > end { return "It is ahead of the changelog." }
+        return ages.contains(now.duration(since: completeAt))
+            ? nil : "Deletions may have been compacted away since it was written."
+    }
+}

@@ -1,0 +1,275 @@
+import Foundation
+package import OrchestraCore
+
+/// A local copy of one partition's changelog in SQLite, with indexes of the grains' reminders and listings.
+///
+/// The changelog remains the source of truth, so a store can be discarded at any time. Every value has a checksum,
+/// which is verified when the value is read. The methods block, and only one thread may use a store at a time.
+package final class StateStore {
+    /// The version of the tables. A store with another version is discarded.
+    private static let formatVersion = 1
+
+    private static let schema = """
+        CREATE TABLE checkpoint (identity TEXT, next INT, complete_at INT, required_sequence INT);
+        CREATE TABLE totals (tenant TEXT PRIMARY KEY, grains INT, bytes INT) WITHOUT ROWID;
+        CREATE TABLE own (key BLOB PRIMARY KEY, position INT, checksum INT, value BLOB);
+        CREATE TABLE grains (
+            id INTEGER PRIMARY KEY, key BLOB UNIQUE, type TEXT, tenant TEXT, has_orphans INT, wake INT, due INT,
+            lists TEXT, size INT, name TEXT, status TEXT, owner TEXT, at INT, awaits_approval INT, has_attributes INT,
+            checksum INT, value BLOB);
+        CREATE TABLE attributes (grain INT, name TEXT, value TEXT, at INT, PRIMARY KEY (grain, name)) WITHOUT ROWID;
+        CREATE INDEX by_attribute ON attributes (name, value, at);
+        CREATE TABLE pages (grain INT, list TEXT, life INT, first INT, size INT, checksum INT, value BLOB);
+        CREATE UNIQUE INDEX pages_by_grain ON pages (grain, list, life, first);
+        CREATE INDEX by_wake ON grains (wake) WHERE wake IS NOT NULL;
+        CREATE INDEX by_time ON grains (type, at) WHERE at IS NOT NULL;
+        CREATE INDEX by_name ON grains (name, at, status) WHERE name IS NOT NULL;
+        CREATE INDEX by_status ON grains (status, at, name) WHERE status IS NOT NULL;
+        CREATE INDEX by_owner ON grains (owner, at) WHERE owner IS NOT NULL;
+        CREATE INDEX by_tenant ON grains (tenant, at) WHERE tenant <> '' AND at IS NOT NULL;
+        CREATE INDEX by_approval ON grains (at) WHERE awaits_approval = 1;
+        PRAGMA user_version = \(formatVersion);
+        """
+
+    private let database: Database
+    private let identity: String
+    /// The position of the latest write, or `nil` if the store is new.
+    package private(set) var checkpoint: Checkpoint?
+
+    /// Opens or creates the store in a directory.
+    ///
+    /// - Parameters:
+    ///   - identity: Identifies the incarnation of the changelog.
+    ///   - isDurable: Whether the store must remain intact when the machine crashes.
+    /// - Throws: ``StoreError`` with `corrupt` if the store is damaged or belongs to another format or changelog.
+    package init(directory: String, identity: String, isDurable: Bool = true) throws(StoreError) {
+        do {
+            try FileManager.default.createDirectory(
+                atPath: directory, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+        } catch {
+            throw StoreError(.unavailable, "Cannot create \(directory): \(error.localizedDescription)")
+        }
+        (database, self.identity) = (try Database(path: directory + "/state.sqlite"), identity)
+        try database.execute(
+            """
+            PRAGMA locking_mode = EXCLUSIVE; PRAGMA synchronous = \(isDurable ? "NORMAL" : "OFF");
+            PRAGMA journal_mode = WAL; PRAGMA journal_size_limit = 8388608; PRAGMA cache_size = -2000;
+            PRAGMA secure_delete = ON; PRAGMA cell_size_check = ON; PRAGMA temp_store = MEMORY;
+            """)
+        switch try database.rows("PRAGMA user_version", [], { $0.integer(0) }) {
+        case [0]: try transaction { () throws(StoreError) in try database.execute(StateStore.schema) }
+        case [Int64(StateStore.formatVersion)]: break
+        default: throw StoreError(.corrupt, "The store was written by another version.")
+        }
+        checkpoint = try database.rows("SELECT * FROM checkpoint") { row throws(StoreError) in
+            guard row.text(0) == identity else { throw StoreError(.corrupt, "The store belongs to another changelog.") }
+            return Checkpoint(offset: row.integer(1), completeAt: row.time(2), requiredSequence: row.integer(3))
+        }.first
+    }
+
+    /// Deletes the store in a directory. It must not be open.
+    package static func delete(directory: String) { try? FileManager.default.removeItem(atPath: directory) }
+
+    // MARK: Writing
+
+    /// Applies changes and moves the checkpoint, in one transaction.
+    ///
+    /// - Returns: The amount by which the store's totals have changed.
+    package func write(
+        _ grains: [GrainID: GrainWrite], own: some Sequence<PartitionRecord>, at checkpoint: Checkpoint
+    ) throws(StoreError) -> StoredTotals {
+        var growth: [Tenant: (grains: Int, bytes: Int)] = [:]
+        try transaction { () throws(StoreError) in
+            for (id, write) in grains {
+                var writer = try GrainWriter(id, database)
+                try writer.apply(write)
+                let sum = growth[writer.tenant] ?? (0, 0)
+                growth[writer.tenant] = (sum.grains + writer.addedGrains, sum.bytes + writer.addedBytes)
+            }
+            for (tenant, added) in growth where added != (0, 0) {
+                try database.run(
+                    "INSERT INTO totals VALUES (?1, ?2, ?3) ON CONFLICT DO UPDATE SET grains = grains + ?2, bytes = bytes + ?3",
+                    [.text(tenant.name), .integer(Int64(added.grains)), .integer(Int64(added.bytes))])
+                try database.run(
+                    "DELETE FROM totals WHERE tenant = ? AND grains = 0 AND bytes = 0", [.text(tenant.name)])
+            }
+            for record in own {
+                guard let value = record.value else {
+                    try database.run("DELETE FROM own WHERE key = ?", [.blob(record.key)])
+                    continue
+                }
+                try database.run(
+                    "REPLACE INTO own VALUES (?, ?, ?, ?)",
+                    [.blob(record.key), .integer(record.offset)] + .checked(value))
+            }
+            try database.run(
+                "REPLACE INTO checkpoint (rowid, identity, next, complete_at, required_sequence) VALUES (1, ?, ?, ?, ?)",
+                [
+                    .text(identity), .integer(checkpoint.offset), .time(checkpoint.completeAt),
+                    .integer(checkpoint.requiredSequence),
+                ])
+        }
+        self.checkpoint = checkpoint
+        return StoredTotals(growth.map { ($0.key, $0.value.grains, $0.value.bytes) })
+    }
+
+    /// Empties the write-ahead log, which still has the earlier contents of changed pages.
+    package func truncateLog() throws(StoreError) { try database.execute("PRAGMA wal_checkpoint(TRUNCATE)") }
+
+    private func transaction(_ body: () throws(StoreError) -> Void) throws(StoreError) {
+        try database.execute("BEGIN IMMEDIATE")
+        do throws(StoreError) {
+            try body()
+            try database.execute("COMMIT")
+        } catch {
+            try? database.execute("ROLLBACK")
+            throw error
+        }
+    }
+
+    // MARK: Reading
+
+    package func totals() throws(StoreError) -> StoredTotals {
+        StoredTotals(
+            try database.rows("SELECT * FROM totals") {
+                (Tenant(owning: "~\($0.text(0))~"), Int($0.integer(1)), Int($0.integer(2)))
+            })
+    }
+
+    package func partitionRecords() throws(StoreError) -> [PartitionRecord] {
+        try database.rows("SELECT key, position, checksum, value FROM own") { row throws(StoreError) in
+            PartitionRecord(key: row.blob(0) ?? [], value: try row.checkedValue(2), offset: row.integer(1))
+        }
+    }
+
+    /// Passes the id of every stored grain to a closure.
+    package func forEachGrain(_ body: (GrainID) -> Void) throws(StoreError) {
+        try database.run("SELECT key FROM grains") { row throws(StoreError) in
+            body(try row.grain(0))
+            return true
+        }
+    }
+
+    /// Returns a grain with all its lists. A grain that is not stored has no record and no pages.
+    package func read(_ id: GrainID) throws(StoreError) -> StoredGrain {
+        let rows = try database.rows("SELECT id, checksum, value FROM grains WHERE key = ?", [.key(of: id)]) {
+            row throws(StoreError) in (row.integer(0), try row.checkedValue(1))
+        }
+        guard let (number, record) = rows.first else { return StoredGrain(id: id) }
+        let pages = try database.rows(
+            "SELECT list, life, first, checksum, value FROM pages WHERE grain = ? ORDER BY list, life, first",
+            [.integer(number)]
+        ) { row throws(StoreError) in
+            (
+                key: PageKey(list: ListName(name: row.text(0), life: row.integer(1)), first: row.integer(2)),
+                value: try row.checkedValue(3) ?? []
+            )
+        }
+        return StoredGrain(id: id, record: record, pages: pages)
+    }
+
+    /// Returns the grains that have a reminder that is due, or pages that must be deleted.
+    ///
+    /// - Returns: Up to `limit` grains from the cursor on, and the position of the next grain if there is one.
+    package func grains(
+        dueBy time: Timestamp, from cursor: TimerCursor, limit: Int
+    ) throws(StoreError) -> (due: [GrainID], next: TimerCursor?) {
+        var (due, next): ([GrainID], TimerCursor?) = ([], nil)
+        try database.run(
+            "SELECT wake, id, key FROM grains INDEXED BY by_wake WHERE wake >= ?1 AND (wake > ?1 OR id >= ?2) ORDER BY wake, id",
+            [.time(cursor.due), .integer(cursor.row)]
+        ) { row throws(StoreError) in
+            guard row.time(0) <= time, due.count < limit else {
+                next = TimerCursor(due: row.time(0))
+                next?.row = row.integer(1)
+                return false
+            }
+            due.append(try row.grain(2))
+            return true
+        }
+        return (due, next)
+    }
+
+    /// Passes the matching grains to a closure in the order of their times, until it returns `false`.
+    package func search(_ filter: ListingFilter, _ receive: (GrainID, Timestamp) -> Bool) throws(StoreError) {
+        // SQLite has no statistics here, so the most selective index is chosen by the kind of filter.
+        // Most workflows are completed, so that status is the least selective filter.
+        let isCompleted = filter.status == "completed"
+        let indexes = [
+            ("by_approval", filter.awaitsApproval), ("by_owner", filter.owner != nil),
+            ("by_status", filter.status != nil && !isCompleted), ("by_tenant", filter.tenant ?? .none != .none),
+            ("by_name", filter.name != nil), ("by_status", isCompleted),
+        ]
+        let attributes = filter.attributes.sorted { $0.key < $1.key }
+        let usesAttribute = !attributes.isEmpty && !filter.awaitsApproval && filter.owner == nil
+        let time = usesAttribute ? "a.at" : "g.at"
+        var conditions = ["\(time) >= ?", "\(time) <= ?"]
+        var values: [Database.Value] = [.time(filter.earliest), .time(filter.latest)]
+        for (index, attribute) in attributes.enumerated() {
+            conditions.append(
+                usesAttribute && index == 0
+                    ? "a.name = ? AND a.value = ?"
+                    : "EXISTS (SELECT 1 FROM attributes WHERE grain = g.id AND name = ? AND value = ?)")
+            values += [.text(attribute.key), .text(attribute.value)]
+        }
+        let columns = [
+            ("type", filter.type), ("tenant", filter.tenant?.name), ("name", filter.name), ("status", filter.status),
+            ("owner", filter.owner),
+        ]
+        for case (let column, let value?) in columns {
+            conditions.append("g.\(column) = ?")
+            values.append(.text(value))
+        }
+        if filter.awaitsApproval { conditions.append("awaits_approval = 1") }
+        if filter.tenant ?? .none != .none { conditions.append("tenant <> ''") }
+        let tables =
+            usesAttribute
+            ? "attributes a INDEXED BY by_attribute CROSS JOIN grains g ON g.id = a.grain"
+            : "grains g INDEXED BY \(indexes.first(where: \.1)?.0 ?? "by_time")"
+        try database.run(
+            "SELECT g.key, \(time) FROM \(tables) WHERE \(conditions.joined(separator: " AND ")) "
+                + "ORDER BY \(time) \(filter.isOldestFirst ? "ASC" : "DESC")",
+            values
+        ) { row throws(StoreError) in receive(try row.grain(0), row.time(1)) }
+    }
+}
+
+extension StoredTotals {
+    fileprivate init(_ tenants: [(tenant: Tenant, grains: Int, bytes: Int)]) {
+        self.init()
+        for (tenant, count, size) in tenants {
+            (grains, bytes) = (grains + count, bytes + size)
+            bytesByTenant[tenant, default: 0] += size
+        }
+    }
+}
+
+extension Database.Value {
+    static func key(of grain: GrainID) -> Self { .blob(Bytes(grain.description.utf8)) }
+    static func time(_ time: Timestamp?) -> Self { .integer(time?.millisecondsSinceEpoch) }
+}
+
+extension [Database.Value] {
+    /// Returns the checksum and the value, for two adjacent columns.
+    static func checked(_ value: Bytes?) -> Self { [.integer(value.map { Int64(murmur2($0)) }), .blob(value)] }
+}
+
+extension Database.Row {
+    fileprivate func time(_ column: Int32) -> Timestamp { Timestamp(millisecondsSinceEpoch: integer(column)) }
+
+    fileprivate func grain(_ column: Int32) throws(StoreError) -> GrainID {
+        guard let grain = try? GrainID(parsing: text(column)) else {
+            throw StoreError(.corrupt, "A grain's key is invalid.")
+        }
+        return grain
+    }
+
+    /// Returns the value that follows its checksum.
+    fileprivate func checkedValue(_ column: Int32) throws(StoreError) -> Bytes? {
+        let value = blob(column + 1)
+        guard optionalInteger(column) == value.map({ Int64(murmur2($0)) }) else {
+            throw StoreError(.corrupt, "A value does not match its checksum.")
+        }
+        return value
+    }
+}

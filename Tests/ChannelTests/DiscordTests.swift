@@ -1,0 +1,44 @@
+import OrchestraCore
+import Testing
+
+@testable import OrchestraDiscord
+
+@Suite struct DiscordTests {
+    @Test(arguments: ["word ", "x", "😀", "e\u{301}", "\u{301}", "line\n"])
+    func splitsTextWithinTheLimitAndLosesOnlyWhiteSpace(_ unit: String) {
+        let text = String(repeating: unit, count: 4_321)
+        let parts = text.messageParts
+        #expect(parts.allSatisfy { (1...2_000).contains($0.utf16.count) })
+        #expect(parts.joined().utf8.count { $0 > 0x20 } == text.utf8.count { $0 > 0x20 })
+    }
+
+    @Test func exhaustedBucketBlocksItsRoutesOnlyForOneResource() {
+        var limits = RateLimits()
+        let now = ContinuousClock.now
+        limits.record("edit", resource: "2", bucket: "messages", delay: nil, now: now)
+        limits.record("post", resource: "1", bucket: "messages", delay: .seconds(5), now: now)
+        #expect(limits.blockEnd(of: "edit", resource: "1") == now + .seconds(5))
+        #expect(limits.blockEnd(of: "post", resource: "2") == nil)
+        let slots = (0...50).map { _ in limits.reserveGlobalSlot(now: now) }
+        #expect(slots[50] > now + .seconds(1))
+    }
+
+    @Test func serversInheritTheDefaultsAndOthersAreIgnored() throws {
+        let values = ["token": "t", "agent": "desk", "tenant": "shop", "server.1.roles": "7=lead, 8=manager"]
+        let settings = try #require(try DiscordSettings(values, agents: ["desk"]))
+        #expect(settings.place(ofServer: "1")?.tenant == "shop")
+        #expect(settings.place(ofServer: "1")?.groups(ofRoles: ["8", "9"]) == ["manager"])
+        #expect(settings.place(ofServer: "2") == nil)
+    }
+
+    @Test(arguments: [
+        ("agent", "other"), ("token", "Bot t"), ("scopes", "cluster:operate"), ("server.1.role", "7=lead"),
+        ("server.1.roles", "lead"), ("server.1.approvals.channel", "5"), ("tenant", "Shop"),
+    ])
+    func rejectsInvalidSetting(_ name: String, _ value: String) {
+        let error = #expect(throws: OrchestraError.self) {
+            try DiscordSettings(["token": "t", "agent": "desk"].merging([name: value]) { $1 }, agents: ["desk"])
+        }
+        #expect(error?.code == .badConfiguration)
+    }
+}

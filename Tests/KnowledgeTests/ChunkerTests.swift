@@ -1,0 +1,54 @@
+import Testing
+
+@testable import OrchestraKnowledge
+
+@Suite struct ChunkerTests {
+    @Test func splitsAtHeadingsOutsideCode() {
+        let text = """
+            ---
+            team: "payments"
+            ---
+            # Database
+            Intro.
+
+            ## Disk
+            ```sh
+            # not a heading
+
+            df
+            ```
+            After.
+
+            Locks
+            -----
+            Wait.
+            """
+        let chunker = Chunker(text.replacing("\n", with: "\r\n"), name: "a/db.md")
+        #expect(chunker.frontMatter == ["team": "payments"])
+        #expect(chunker.chunks.map(\.title) == ["Database", "Database > Disk", "Database > Locks"])
+        #expect(chunker.chunks.map(\.line) == [5, 8, 17])
+        #expect(chunker.chunks[1].text == "```sh\n# not a heading\n\ndf\n```\nAfter.")
+    }
+
+    @Test func plainTextHasNoHeadings() {
+        let chunks = Chunker("# one\n\ntwo", name: "notes/a.txt").chunks
+        #expect(chunks.map(\.text) == ["# one\n\ntwo"])
+        #expect(chunks.map(\.title) == ["a.txt"])
+    }
+
+    @Test(arguments: ["word. ", "x", "猫", "👨‍👩‍👧", "line\n", "para\n\n", "\u{301}"])
+    func longTextIsSplitWithoutLoss(_ unit: String) {
+        let text = "a" + String(repeating: unit, count: 3_000)
+        let chunks = Chunker(text, name: "a.md").chunks
+        func content(_ text: String) -> [UInt8] { text.utf8.filter { $0 > 0x20 } }
+        #expect(chunks.allSatisfy { $0.text.utf8.count <= Chunker.maximumSize })
+        #expect(chunks.flatMap { content($0.text) } == content(text))
+        #expect(chunks.count <= text.utf8.count / 450 + 1)
+    }
+
+    @Test(.timeLimit(.minutes(1))) func frontMatterHasNoCommentsAndNoLongLines() {
+        let long = "long: x" + String(repeating: " ", count: 200_000) + "y"
+        let chunker = Chunker("---\na: \"9\" # warm\nb: 9 # warm\nc: C#\n\(long)\n---\nText.", name: "a.md")
+        #expect(chunker.frontMatter == ["a": "9", "b": "9", "c": "C#"])
+    }
+}

@@ -1,0 +1,135 @@
+import Foundation
+import OrchestraCore
+import OrchestraStateStore
+import Testing
+
+@Suite final class StateStoreTests {
+    private let directory = FileManager.default.temporaryDirectory.appending(path: "store-\(UUID().uuidString)").path
+    private let journal = ListName(name: "journal", life: 1)
+    private var file: URL { URL(filePath: directory + "/state.sqlite") }
+
+    deinit { StateStore.delete(directory: directory) }
+
+    private func open(identity: String = "first") throws(StoreError) -> StateStore {
+        try StateStore(directory: directory, identity: identity, isDurable: false)
+    }
+
+    private func time(_ milliseconds: Int64) -> Timestamp { Timestamp(millisecondsSinceEpoch: milliseconds) }
+    private func id(_ key: String) throws -> GrainID { try GrainID(type: "workflow", key: key) }
+
+    private func put(_ text: String, due: Int64? = nil, page: String? = nil, listing: Listing? = nil) -> GrainWrite {
+        var write = GrainWrite()
+        write.record = .put(
+            GrainWrite.Record(
+                value: Bytes(text.utf8), size: text.utf8.count, due: due.map(time), lists: [journal], listing: listing))
+        if let page { write.pages[PageKey(list: journal, first: 0)] = (Bytes(page.utf8), page.utf8.count) }
+        return write
+    }
+
+    private func write(_ grains: [String: GrainWrite], to store: StateStore, offset: Int64 = 1) throws {
+        let writes = try Dictionary(uniqueKeysWithValues: grains.map { (try id($0.key), $0.value) })
+        _ = try store.write(writes, own: [], at: Checkpoint(offset: offset, completeAt: time(0)))
+    }
+
+    private func due(in store: StateStore, by milliseconds: Int64) throws -> [String] {
+        try store.grains(dueBy: time(milliseconds), from: TimerCursor(due: time(.min)), limit: 100).due.map(\.key)
+    }
+
+    @Test func keepsGrainsAndTheCheckpointAcrossRestarts() throws {
+        try write(["a": put("state", page: "elements")], to: open(), offset: 7)
+        let store = try open()
+        #expect(store.checkpoint?.offset == 7)
+        #expect(try store.read(id("a")).record == Bytes("state".utf8))
+        #expect(try store.read(id("a")).pages.map(\.value) == [Bytes("elements".utf8)])
+        #expect(try store.read(id("b")).record == nil)
+    }
+
+    @Test func repeatedWritesDoNotChangeTheTotals() throws {
+        let store = try open()
+        for _ in 1...3 { try write(["a": put("12345", page: "123"), "b": put("12")], to: store) }
+        #expect(try store.totals().grains == 2)
+        #expect(try store.totals().bytes == 10)
+    }
+
+    @Test func deletedGrainIsDueUntilItsPagesAreDeleted() throws {
+        let store = try open()
+        try write(["a": put("state", page: "elements")], to: store)
+        var (deletion, cleanup) = (GrainWrite(), GrainWrite())
+        deletion.record = .delete
+        cleanup.pages.updateValue(nil, forKey: PageKey(list: journal, first: 0))
+        try write(["a": deletion], to: store)
+        #expect(try due(in: store, by: 0) == ["a"])
+        try write(["a": cleanup], to: store)
+        #expect(try due(in: store, by: 0).isEmpty)
+        #expect(try store.totals().bytes == 0)
+    }
+
+    @Test func cursorVisitsEachGrainWithTheSameReminderTimeOnce() throws {
+        let store = try open()
+        try write(
+            Dictionary(uniqueKeysWithValues: (0..<25).map { ("g\($0)", put("", due: $0 < 20 ? 5 : 9)) }), to: store)
+        var (found, cursor): ([GrainID], TimerCursor?) = ([], TimerCursor(due: time(.min)))
+        while let position = cursor, position.due <= time(5) {
+            let page = try store.grains(dueBy: time(5), from: position, limit: 3)
+            (found, cursor) = (found + page.due, page.next)
+        }
+        #expect(found.count == 20 && Set(found).count == 20)
+        #expect(cursor?.due == time(9))
+    }
+
+    @Test func searchFollowsChangedAttributes() throws {
+        let store = try open()
+        func tagged(_ attributes: [String: String], at milliseconds: Int64) -> GrainWrite {
+            let listing = Listing(
+                name: "Order", status: "running", owner: nil, at: time(milliseconds), awaitsApproval: false,
+                attributes: attributes)
+            return put("", listing: listing)
+        }
+        func keys(_ attributes: [String: String]) throws -> [String] {
+            var (filter, keys): (ListingFilter, [String]) = (ListingFilter(type: "workflow"), [])
+            filter.attributes = attributes
+            try store.search(filter) { grain, _ in
+                keys.append(grain.key)
+                return true
+            }
+            return keys
+        }
+        try write(["a": tagged(["x": "1", "y": "1"], at: 1), "b": tagged(["x": "1", "y": "2"], at: 2)], to: store)
+        #expect(try keys(["x": "1"]) == ["b", "a"])
+        #expect(try keys(["x": "1", "y": "1"]) == ["a"])
+        try write(["a": tagged([:], at: 1)], to: store)
+        #expect(try keys(["x": "1"]) == ["b"])
+        #expect(try keys([:]) == ["b", "a"])
+    }
+
+    @Test func rejectsTheStoreOfAnotherChangelog() throws {
+        try write(["a": put("state")], to: open())
+        #expect(#expect(throws: StoreError.self) { try open(identity: "second") }?.kind == .corrupt)
+    }
+
+    @Test func rejectsASecondUserWithoutReportingDamage() throws {
+        let store = try open()
+        try write(["a": put("state")], to: store)
+        #expect(#expect(throws: StoreError.self) { try open() }?.kind == .unavailable)
+        #expect(try store.totals().grains == 1)
+    }
+
+    @Test func detectsAChangedValue() throws {
+        try write(["a": put("the original text")], to: open())
+        var contents = try Data(contentsOf: file)
+        contents[try #require(contents.firstRange(of: Data("original".utf8))).lowerBound] ^= 1
+        try contents.write(to: file)
+        #expect(#expect(throws: StoreError.self) { try open().read(id("a")) }?.kind == .corrupt)
+    }
+
+    @Test func replacedValueLeavesAllFiles() throws {
+        let store = try open()
+        try write(["a": put(String(repeating: "secret ", count: 5_000))], to: store)
+        try write(["a": put("other")], to: store)
+        try store.truncateLog()
+        for name in try FileManager.default.contentsOfDirectory(atPath: directory) {
+            #expect(
+                try Data(contentsOf: URL(filePath: "\(directory)/\(name)")).firstRange(of: Data("secret".utf8)) == nil)
+        }
+    }
+}

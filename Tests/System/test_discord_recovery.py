@@ -1,0 +1,219 @@
+"""How the Discord gateway handles lost connections, failed requests, crashes and a wrong configuration."""
+
+import collections
+
+from discord_desk import DeskTestCase, echo, payments, words
+from discord_rest import CREATE_MESSAGE, CREATE_THREAD, EDIT_MESSAGE
+from discord_server import DiscordServer
+from running import eventually
+
+
+class ConnectionTests(DeskTestCase):
+    """The bot connects over TLS and without the content intent."""
+
+    @classmethod
+    def setUpClass(cls):
+        cls.start_discord(uses_tls=True)
+        cls.discord.gateway.heartbeat_milliseconds = 1500
+        cls.start_cluster(environment={"SSL_CERT_FILE": cls.discord.certificate})
+
+    def setUp(self):
+        self.wait_until_connected()
+        self.user = self.new_user()
+
+    def tearDown(self):
+        super().tearDown()
+        self.assertEqual(self.discord.gateway.peak_connections, 1)
+
+    def assert_resumes_after(self, disturb):
+        gateway = self.discord.gateway
+        identifies, resumes = gateway.identifies, gateway.resumes
+        disturb()
+        thread = self.mention(self.user, "hello")
+        eventually("the bot resumes", lambda: gateway.resumes > resumes)
+        self.wait_for_answers(thread, echo("hello"))
+        self.assertEqual(gateway.identifies, identifies)
+
+    def assert_identifies_after(self, disturb):
+        identifies = self.discord.gateway.identifies
+        disturb()
+        eventually("the bot identifies", lambda: self.discord.gateway.identifies > identifies)
+        self.wait_for_answers(self.mention(self.user, "hello"), echo("hello"))
+        self.assertEqual(self.discord.gateway.identifies, identifies + 1)
+
+    def test_a_message_does_not_run_twice_if_its_sender_links_before_a_failover(self):
+        channel, order = self.discord.add_direct_channel(self.user), self.new_order()
+        self.discord.say(channel, self.user, f"refund {order}")
+        request = self.pending_request(order)
+        code = self.send(self.create_key("linker"), "POST", "/v1/me/link-codes")[1]["code"]
+        self.reply_to(self.discord.run_command(channel, self.user, "link", code=code))
+        self.kill_connected_gateway()
+        path = "/v1/approvals/" + request["id"].replace("/", "%2F")
+        self.assertEqual(self.send(self.manager, "POST", path, {"decision": "approve"})[0], 200)
+        self.wait_for_answers(channel, f"Order {order} is refunded.")
+
+    def assert_one_answer_despite(self, kind):
+        faults = [self.discord.inject(kind, operation) for operation in (CREATE_THREAD, CREATE_MESSAGE, EDIT_MESSAGE)]
+        # The answer takes long enough to need an edit, even if its first message is delayed.
+        thread = self.mention(self.user, "say 150")
+        self.wait_for_answers(thread, words(150))
+        self.wait_until_idle()
+        self.assertEqual(self.answers(thread), [words(150)])
+        self.assertEqual([fault.operation for fault in faults if not fault.has_occurred], [])
+        self.assertEqual(self.discord.exceeded_limits, [])
+
+    def test_a_thread_needs_mentions_without_the_content_intent(self):
+        thread = self.mention(self.user, "hello")
+        self.wait_for_answers(thread, echo("hello"))
+        self.discord.say(thread, self.user, "unreadable")
+        self.mention(self.user, "again", thread)
+        self.wait_for_answers(thread, echo("hello"), echo("again", 3))
+
+    def test_the_bot_resumes_when_asked_to_reconnect(self):
+        self.assert_resumes_after(self.discord.request_reconnect)
+
+    def test_the_bot_resumes_after_an_unknown_error(self):
+        self.assert_resumes_after(lambda: self.discord.close_connections(4000))
+
+    def test_the_bot_resumes_a_resumable_invalid_session(self):
+        self.assert_resumes_after(lambda: self.discord.invalidate_sessions(is_resumable=True))
+
+    def test_the_bot_resumes_when_acks_are_missing(self):
+        self.assert_resumes_after(self.discord.withhold_acks)
+
+    def test_the_bot_identifies_after_an_invalid_session(self):
+        self.assert_identifies_after(lambda: self.discord.invalidate_sessions(is_resumable=False))
+
+    def test_the_bot_identifies_after_a_session_timeout(self):
+        self.assert_identifies_after(lambda: self.discord.close_connections(4009))
+
+    def test_rate_limited_requests_are_retried_after_the_delay(self):
+        self.assert_one_answer_despite("429")
+
+    def test_server_errors_are_retried(self):
+        self.assert_one_answer_despite("500")
+
+    def test_lost_responses_cause_no_duplicates(self):
+        self.assert_one_answer_despite("drop")
+
+    def test_a_restarted_gateway_finds_its_messages_after_their_nonces_expire(self):
+        order = self.new_order()
+        self.addCleanup(setattr, self.discord, "nonce_seconds", self.discord.nonce_seconds)
+        self.discord.nonce_seconds = 0
+        identifies = self.discord.gateway.identifies
+        direct = self.discord.add_direct_channel(self.user)
+        self.discord.say(direct, self.user, "one")
+        self.wait_for_answers(direct, echo("one"))
+        # Discord stores the next message in each channel, but the gateway never learns its id.
+        faults = [self.discord.inject("hang", CREATE_MESSAGE) for _ in range(2)]
+        self.discord.say(direct, self.user, "two")
+        thread = self.mention(self.user, f"refund {order}")
+        eventually("both messages are stored", lambda: all(fault.has_occurred for fault in faults))
+        self.kill_connected_gateway()
+        self.discord.say(direct, self.user, "three")
+        self.wait_for_answers(direct, echo("one"), echo("two", 3), echo("three", 5))
+        self.discord.press(self.wait_for_approval(thread, order), "Approve", self.lead)
+        self.wait_for_answers(thread, f"Order {order} is refunded.")
+        self.wait_until_idle()
+        self.assertEqual((len(self.answers(direct)), len(self.answers(thread)), len(self.approvals(thread))), (3, 1, 1))
+        self.assertEqual(self.discord.gateway.identifies, identifies)
+
+    def test_a_request_that_is_decided_before_its_message_is_recorded_loses_its_buttons(self):
+        order = self.new_order()
+        fault = self.discord.inject("hang", CREATE_MESSAGE, text="Approval requested")
+        thread = self.mention(self.user, f"refund {order}")
+        eventually("the message is stored", lambda: fault.has_occurred)
+        approval, request = self.wait_for_approval(thread, order), self.pending_request(order)
+        workflow, folder = request["workflowId"], str(self.cluster.folder)
+        self.cluster.command("workflow", "approve", workflow, request["step"], "--data-dir", folder)
+        self.kill_connected_gateway()
+        self.wait_for_answers(thread, f"Order {order} is refunded.")
+        self.wait_for_decision(approval, "Approved")
+
+
+class FailoverTests(DeskTestCase):
+    USERS = 100
+
+    @classmethod
+    def setUpClass(cls):
+        cls.start_discord()
+        cls.start_cluster(gateways=2)
+        cls.wait_until_connected()
+
+    def test_a_hundred_users_get_refunds_while_the_connected_gateway_is_killed_twice(self):
+        gateway = self.discord.gateway
+        users, orders, pressed = {}, {}, set()
+
+        def arrive(count):
+            for _ in range(count):
+                user, order = self.new_user(), self.new_order()
+                thread = self.mention(user, f"refund {order}")
+                users[thread], orders[thread] = user, order
+
+        def approve():
+            """Presses each new Approve button once, and has its user send a second message. Returns the total."""
+            for thread in orders.keys() - pressed:
+                if approvals := self.approvals(thread):
+                    self.discord.press(approvals[0], "Approve", self.lead)
+                    self.mention(users[thread], "thanks", thread)
+                    pressed.add(thread)
+            return len(pressed)
+
+        def wrong_answers():
+            # Before the second message, the conversation has the request, the tool call, its result and the answer.
+            expected = {thread: [f"Order {order} is refunded.", echo("thanks", 5)] for thread, order in orders.items()}
+            return {thread: found for thread in orders if (found := self.answers(thread)) != expected[thread]}
+
+        arrive(self.USERS // 2)
+        eventually("some refunds are approved", lambda: approve() >= self.USERS // 10, 90)
+        self.kill_connected_gateway()
+        arrive(self.USERS - len(users))
+        eventually("more refunds are approved", lambda: approve() >= self.USERS * 6 // 10 and gateway.resumes, 90)
+        self.kill_connected_gateway()
+        eventually("all refunds are approved", lambda: approve() == self.USERS, 120)
+        try:
+            eventually("all messages are answered", lambda: not wrong_answers(), 120)
+        except AssertionError:
+            self.assertEqual(wrong_answers(), {})
+        self.wait_until_idle()
+
+        self.assertEqual(wrong_answers(), {})
+        self.assertEqual(collections.Counter(payments(order) for order in orders.values()), {1: self.USERS})
+        for thread in orders:
+            [approval] = self.approvals(thread)
+            self.wait_for_decision(approval, "Approved")
+        self.assertEqual((gateway.identifies, gateway.peak_connections), (1, 1))
+        self.assertGreaterEqual(gateway.resumes, 2)
+        exceeded = collections.Counter(self.discord.exceeded_limits)
+        print(f"\n  {len(self.discord.requests)} requests, {exceeded.total()} of them rate limited", flush=True)
+        # A gateway that takes over does not know how much of each limit its predecessor used.
+        self.assertLessEqual(exceeded.total(), 10, exceeded)
+
+
+class RejectedTokenTests(DeskTestCase):
+    def test_a_rejected_token_stops_only_the_discord_service(self):
+        self.start_discord()
+        self.start_cluster({"token": "wrong-token-5f2c9a81"})
+        error = eventually("the service stops", lambda: self.status()["error"])
+        self.assertIn("token", error)
+        status, events = self.send(
+            self.create_key("ada"), "POST", "/v1/conversations/c", {"agent": "desk", "text": "hi"}
+        )
+        self.assertEqual(status, 200)
+        self.assertIn(echo("hi"), events)
+        self.assertEqual(self.cluster.pids()["gateway-1"], self.cluster.places["pids"]["gateway-1"])
+        # Discord bans an address that keeps sending unauthorized requests.
+        self.assertLessEqual(self.discord.rejected_tokens, 3)
+        logs = "".join(path.read_text(errors="replace") for path in (self.cluster.folder / "logs").iterdir())
+        self.assertFalse("wrong-token-5f2c9a81" in logs + error, "The token was disclosed.")
+
+
+class UntrustedCertificateTests(DeskTestCase):
+    def test_the_token_is_not_sent_to_an_untrusted_gateway(self):
+        # The REST API needs no certificate, so the WebSocket's own check decides the outcome.
+        self.start_discord()
+        self.addCleanup((impostor := DiscordServer(uses_tls=True)).stop)
+        self.discord.gateway_url = impostor.gateway_url
+        self.start_cluster()
+        eventually("the bot tries to connect twice", lambda: impostor.handshakes >= 2)
+        self.assertEqual(impostor.gateway.peak_connections, 0)

@@ -1,0 +1,240 @@
+import OrchestraTesting
+import Synchronization
+import Testing
+
+struct Lookup: Tool {
+    static let description = "Looks something up."
+
+    func run(_ context: ToolContext) async throws -> String {
+        context.addCitation(Citation(source: "notes.md", line: 3))
+        return "found"
+    }
+}
+
+/// Returns an agent whose instructions are its name, so that a scripted model can tell the members apart.
+func member(_ name: String, tools: [AgentTool] = [], budget: Budget? = nil) -> Agent {
+    Agent(
+        name, description: "Is \(name).", instructions: name, tools: tools, settings: .init(maxTokens: 10),
+        budget: budget)
+}
+
+extension ChatRequest {
+    var speaker: String { String(messages[0].content.prefix { $0 != "\n" }) }
+    var last: String { messages.last?.content ?? "" }
+}
+
+extension TestCluster {
+    func run(_ team: Team, _ task: String = "task") async throws -> WorkflowHandle<Conversation> {
+        try await client.start(Conversation(with: team.name, input: task))
+    }
+
+    func speakers(of id: String) async throws -> [String] { try await client.transcript(of: id).compactMap(\.name) }
+}
+
+@Suite struct TeamTests {
+    private let a = member("a")
+    private let b = member("b")
+    private let c = member("c")
+    private let echo = ScriptedModel { "\($0.speaker)(\($0.last))" }
+
+    @Test func sequentialTeamPassesEachAnswerOn() async throws {
+        let shout = Agent("shout") { $0.input.uppercased() }
+        let team = Team("line", .sequential([a, Team("inner", .sequential([b, shout])), c]))
+        let cluster = try await TestCluster(agents: [team.agent], model: echo)
+        #expect(try await cluster.run(team).result() == "c(B(A(TASK)))")
+    }
+
+    @Test func aTeamThatContainsItselfFails() async throws {
+        let ring = Team(
+            "ring", .sequential([member("looper", tools: [.handoff(to: "ring", description: "Starts again.")])]))
+        let model = ScriptedModel(answering: { .calling($0.tools[0].name, "{}") })
+        let cluster = try await TestCluster(agents: [ring.agent], model: model)
+        let error = await #expect(throws: OrchestraError.self) { try await cluster.run(ring).result() }
+        #expect(error?.message.contains("16 levels") == true)
+    }
+
+    @Test func aResponseThatIsCutOffCountsTowardTheLimits() async throws {
+        struct Rambler: ChatCompletion {
+            let providerName = "test"
+            let defaultModel = "rambler"
+
+            func complete(_ request: ChatRequest) async throws(ModelError) -> ChatResponse {
+                ChatResponse(
+                    message: .assistant("and so on"), finishReason: .length, model: defaultModel,
+                    usage: TokenUsage(inputTokens: 5, outputTokens: 10))
+            }
+        }
+        struct Ask: Workflow {
+            func run(_ context: WorkflowContext) async throws -> AgentAnswer {
+                try await context.consult("a", AgentRequest("Speak."), step: "ask")
+            }
+        }
+        let cluster = try await TestCluster(workflows: [Ask.self], agents: [a], model: Rambler())
+        let answer = try await cluster.client.start(Ask()).result()
+        #expect(answer.isFailure && answer.usage?.totalTokens == 15)
+    }
+
+    @Test func aHistoryThatIsTooLargeFailsTheConversation() async throws {
+        let history = (0..<1_000).map { _ in ChatMessage.user(String(repeating: "x", count: 20_000)) }
+        let cluster = try await TestCluster(agents: [a], model: echo)
+        let run = try await cluster.client.start(Conversation(with: "a", input: "Go.", history: history))
+        let error = await #expect(throws: OrchestraError.self) { try await run.result() }
+        #expect(error?.causeCode == .tooLarge)
+    }
+
+    @Test func concurrentTeamToleratesAFailure() async throws {
+        let broken = Agent("broken") { _ in throw OrchestraError(.invalidArgument, "no") }
+        let (plain, summarized, hopeless) = (
+            Team("plain", .concurrent([a, b])), Team("summarized", .concurrent([broken, a], summarizer: c)),
+            Team("hopeless", .concurrent([broken]))
+        )
+        let cluster = try await TestCluster(agents: [plain.agent, summarized.agent, hopeless.agent], model: echo)
+        #expect(try await cluster.run(plain).result() == "a: a(task)\n\nb: b(task)")
+        let run = try await cluster.run(summarized)
+        #expect(try await run.result().hasPrefix("c("))
+        #expect(try await cluster.speakers(of: run.id) == ["broken", "a", "c"])
+        await #expect(throws: OrchestraError.self) { try await cluster.run(hopeless).result() }
+    }
+
+    @Test func groupChatSharesATranscriptAcrossMessages() async throws {
+        let seen = Mutex<[String]>([])
+        let model = ScriptedModel { request in
+            seen.withLock { $0 = request.messages.dropFirst(2).map { "\($0.role) \($0.content)" } }
+            let round = request.messages.count { $0.role == .assistant } + 1
+            return request.speaker == "a" ? "draft \(round), not APPROVED" : round == 1 ? "again" : "APPROVED"
+        }
+        let team = Team("editors", .groupChat([a, b], answerFrom: a), until: [.mentions("APPROVED", from: b)])
+        let cluster = try await TestCluster(agents: [team.agent], model: model)
+        let chat = try await cluster.client.conversation("chat", with: "editors")
+        #expect(try await chat.send("write") == "draft 2, not APPROVED")
+        #expect(
+            seen.withLock { $0 } == [
+                "user write", "user a: draft 1, not APPROVED", "assistant again", "user a: draft 2, not APPROVED",
+            ])
+        #expect(try await chat.send("shorter") == "draft 3, not APPROVED")
+        #expect(try await cluster.speakers(of: "chat") == ["a", "b", "a", "b", "a", "b"])
+    }
+
+    @Test func speakerIsChosenByAModelOrAFunction() async throws {
+        let choices = Mutex(["I choose C.", "a or b", "b", "?", "?", "FINISHED"][...])
+        let model = ScriptedModel { $0.speaker.count == 1 ? "text" : choices.withLock { $0.removeFirst() } }
+        let moderated = Team("moderated", .groupChat([a, b, c], speaker: .model()))
+        let directed = Team(
+            "directed", .groupChat([a, b, c], speaker: .function { $0.count == 1 ? "b" : "c" }),
+            until: [.when { $0.count == 4 }])
+        let endless = Team("endless", .groupChat([a]))
+        let cluster = try await TestCluster(agents: [moderated.agent, directed.agent, endless.agent], model: model)
+        for (team, expected) in [
+            (moderated, ["c", "b", "c"]), (directed, ["b", "c", "c"]), (endless, Array(repeating: "a", count: 20)),
+        ] {
+            let run = try await cluster.run(team)
+            _ = try await run.result()
+            #expect(try await cluster.speakers(of: run.id) == expected)
+        }
+    }
+
+    @Test func personSpeaksThroughAnApprovalRequest() async throws {
+        let team = Team("panel", .groupChat([a, Person("dana", group: "experts")]), until: [.maxMessages(5)])
+        let cluster = try await TestCluster(agents: [team.agent], model: echo)
+        let run = try await cluster.run(team)
+        try await run.submitApproval("panel: dana 2", Approval(isApproved: true, note: "Try blue."))
+        _ = try await run.result(timeout: .days(3))
+        let texts = try await cluster.client.transcript(of: run.id).map(\.content)
+        #expect(texts[1...5] == ["a(task)", "Try blue.", "a(dana: Try blue.)", "(No reply.)", "a(dana: (No reply.))"])
+    }
+
+    @Test func listenerReceivesEachMembersEventsBeforeItsMessage() async throws {
+        let model = ScriptedModel(answering: { request in
+            request.speaker == "finder" && request.last != "found"
+                ? .calling("lookup", "{}") : .assistant("see [notes.md:3]")
+        })
+        let team = Team(
+            "outer", .sequential([Team("inner", .sequential([member("finder", tools: [.tool(Lookup.self)])])), a]))
+        let cluster = try await TestCluster(agents: [team.agent], model: model)
+        let (events, chat) = (Events(), try await cluster.client.conversation("chat", with: "outer"))
+        _ = try await chat.send("go") { events.add($0) }
+        #expect(
+            events.all == [
+                "message", "finder calling", "finder message", "finder message", "finder text", "finder message",
+                "inner text", "inner message", "a text", "a message", "text", "message",
+            ])
+        #expect(try await chat.messages().last?.citations == [Citation(source: "notes.md", line: 3)])
+    }
+
+    private final class Events: Sendable {
+        private let names = Mutex<[String]>([])
+        var all: [String] { names.withLock { $0 } }
+
+        func add(_ event: ConversationEvent, prefix: String = "") {
+            if case .member(let name, _, let inner) = event { return add(inner, prefix: "\(name) ") }
+            names.withLock { $0.append(prefix + "\(event)".prefix { $0 != "(" }) }
+        }
+    }
+
+    @Test func teamIsAToolAndAHandoffTarget() async throws {
+        let team = Team("line", .sequential([a, b]))
+        let boss = member("boss", tools: [.agent("line", description: ""), .handoff(to: "line", description: "")])
+        let model = ScriptedModel(answering: { request in
+            guard request.speaker == "boss" else { return .assistant("\(request.speaker)(\(request.last))") }
+            if request.last == "ask" { return .calling("ask_line", #"{"input": "x"}"#) }
+            return request.last == "pass" ? .calling("transfer_to_line", "{}") : .assistant(request.last)
+        })
+        let chat = try await TestCluster(agents: [boss, team.agent], model: model).client.conversation(
+            "chat", with: "boss")
+        #expect(try await chat.send("ask") == "b(a(x))")
+        #expect(try await chat.send("pass") == "b(a(pass))")
+        #expect(try await chat.send("more") == "b(a(more))")
+    }
+
+    @Test(arguments: [false, true])
+    func membersShareOneLimit(isBudget: Bool) async throws {
+        let used = Mutex(0)
+        let model = ScriptedModel { request in
+            used.withLock {
+                $0 += request.messages.reduce(1) { $0 + $1.content.split(whereSeparator: \.isWhitespace).count }
+            }
+            return "word"
+        }
+        let pattern = TeamPattern.groupChat([
+            a, Team("inner", .concurrent([b, member("rich", budget: Budget(name: "own", limit: .units(9)))])),
+        ])
+        let team =
+            isBudget
+            ? Team("t", pattern, until: [.maxMessages(100)], budget: Budget(name: "t", limit: Money(micros: 15_000)))
+            : Team("t", pattern, until: [.maxMessages(100)], maxTokens: 1_500)
+        let cluster = try await TestCluster(agents: [team.agent], model: model)
+        let error = await #expect(throws: OrchestraError.self) { try await cluster.run(team).result() }
+        #expect(error?.message.contains("The next model request could") == true)
+        #expect((200...1_500).contains(used.withLock { $0 }))
+    }
+
+    @Test func runningTeamSurvivesADeploymentThatChangesIt() async throws {
+        let person = Person("dana")
+        let cluster = try await TestCluster(agents: [Team("t", .sequential([a, person, b])).agent], model: echo)
+        let run = try await cluster.client.start(Conversation(with: "t", input: "task"))
+        try await cluster.advance(by: .seconds(1))
+        try await cluster.restart(agents: [Team("t", .concurrent([b, c])).agent])
+        try await run.submitApproval("t: dana 2", Approval(isApproved: true, note: "yes"))
+        #expect(try await run.result() == "b(yes)")
+    }
+
+    @Test func laterMessageInterruptsATeam() async throws {
+        let model = ScriptedModel(answering: { .assistant($0.last) })
+        let team = Team("t", .groupChat([a, Person("dana")]), until: [.mentions("stop")])
+        let cluster = try await TestCluster(agents: [team.agent], model: model)
+        let chat = try await cluster.client.conversation("chat", with: "t")
+        try await chat.post("wait", messageID: "1")
+        try await cluster.advance(by: .seconds(1))
+        #expect(try await chat.send("stop", ifBusy: .interrupt) == "stop")
+        #expect(try await cluster.client.pendingApprovals().requests.isEmpty)
+    }
+
+    @Test func invalidTeamsAreDescribed() {
+        #expect(TeamPattern.sequential([a, b]).problem(ofTeam: "t") == nil)
+        for pattern in [
+            TeamPattern.sequential([]), .sequential([a, a]), .groupChat([a], answerFrom: b), .concurrent([member("t")]),
+        ] {
+            #expect(pattern.problem(ofTeam: "t") != nil)
+        }
+    }
+}
