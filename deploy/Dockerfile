@@ -1,22 +1,38 @@
 # Builds an image with the orchestra binary on Debian 12. Run this from the repository root:
 #   docker build -f deploy/Dockerfile -t orchestra:0.1.0 .
-FROM swift:6.3-bookworm AS build
+#
+# These arguments and swift-versions.json pin the inputs of the build. See "Update the pinned versions" in README.md.
+ARG SWIFT_IMAGE=swift:6.3.1-bookworm
+ARG DEBIAN_IMAGE=debian:bookworm-20250520-slim
+ARG DEBIAN_SNAPSHOT=20261201T000000Z
+
+FROM ${SWIFT_IMAGE} AS build
+ARG DEBIAN_SNAPSHOT
+COPY deploy/pin-debian /usr/local/sbin/
+RUN pin-debian "$DEBIAN_SNAPSHOT"
 WORKDIR /source
 # Install and resolve dependencies first, so that these layers stay cached when only the sources change. Silos need
 # librdkafka 2.4 or later, because older versions busy-wait in transactions.
 COPY scripts/setup scripts/
 RUN scripts/setup && pkg-config --atleast-version=2.4 rdkafka
-COPY Package.swift ./
-RUN swift package resolve
+COPY Package.swift deploy/swift-versions.json ./
+# SwiftPM keeps the pinned versions if Package.swift allows them. If it selects any other version, diff fails the build.
+RUN cp swift-versions.json Package.resolved \
+    && swift package resolve \
+    && grep -vE '"(originHash|revision)"' Package.resolved | diff swift-versions.json -
 # SwiftPM requires every folder that Package.swift references, even though only one product is built.
 COPY Sources Sources
 COPY Tests Tests
 COPY Benchmarks Benchmarks
-RUN swift build -c release --static-swift-stdlib -Xswiftc -use-ld=lld --product orchestra \
+RUN swift build -c release --static-swift-stdlib -Xswiftc -use-ld=lld --force-resolved-versions --product orchestra \
     && install -s .build/release/orchestra /usr/local/bin/orchestra
 
-# `orchestra new` generates an identical runtime stage for applications. A test keeps the two in sync.
-FROM debian:bookworm-slim
+FROM ${DEBIAN_IMAGE}
+ARG DEBIAN_SNAPSHOT
+COPY deploy/pin-debian /usr/local/sbin/
+RUN pin-debian "$DEBIAN_SNAPSHOT"
+
+# `orchestra new` generates the rest of this file for applications too. A test keeps the two in sync.
 # Use the librdkafka that scripts/setup built, because Debian 12's version busy-waits in transactions.
 COPY --from=build /usr/lib/*/librdkafka.so.1 /usr/local/lib/
 RUN apt-get update \

@@ -32,6 +32,12 @@ x-node-environment: &node-environment
   # Optional. Compose reads the value from deploy/.env.
   ORCHESTRA_TRACES_ENDPOINT:
 
+x-silo-environment: &silo-environment
+  <<: *node-environment
+  # 8 GiB by default. A silo's volume can grow to twice this size, and all volumes share the disk of the Docker host.
+  ORCHESTRA_SILO_DISK_LIMIT_BYTES: ${ORCHESTRA_SILO_DISK_LIMIT_BYTES:-8589934592}
+
+# Each silo needs a fixed node ID and its own volume, because it keeps its local stores in a folder named after the ID.
 x-silo: &silo
   <<: *node
   command: ["silo"]
@@ -120,21 +126,21 @@ services:
       context: ..
       dockerfile: deploy/Dockerfile
     environment:
-      <<: *node-environment
+      <<: *silo-environment
       ORCHESTRA_NODE_ID: silo-1
     volumes: ["silo-1-data:/var/lib/orchestra", "blobs:/var/lib/blobs"]
 
   silo-2:
     <<: *silo
     environment:
-      <<: *node-environment
+      <<: *silo-environment
       ORCHESTRA_NODE_ID: silo-2
     volumes: ["silo-2-data:/var/lib/orchestra", "blobs:/var/lib/blobs"]
 
   silo-3:
     <<: *silo
     environment:
-      <<: *node-environment
+      <<: *silo-environment
       ORCHESTRA_NODE_ID: silo-3
     volumes: ["silo-3-data:/var/lib/orchestra", "blobs:/var/lib/blobs"]
 
@@ -167,14 +173,14 @@ services:
     environment:
       <<: *node-environment
       ORCHESTRA_NODE_ID: gateway-1
-    ports: ["${GATEWAY_ADDRESS:-127.0.0.1}:8080:8080"]
+    ports: ["${GATEWAY_ADDRESS:-127.0.0.1}:${GATEWAY_1_PORT:-8080}:8080"]
 
   gateway-2:
     <<: *gateway
     environment:
       <<: *node-environment
       ORCHESTRA_NODE_ID: gateway-2
-    ports: ["${GATEWAY_ADDRESS:-127.0.0.1}:8082:8080"]
+    ports: ["${GATEWAY_ADDRESS:-127.0.0.1}:${GATEWAY_2_PORT:-8082}:8080"]
 
   # The following services start only with `--profile monitoring`.
   prometheus:

@@ -26,7 +26,7 @@ metadata:
     app.kubernetes.io/name: agent
 spec:
   serviceName: agent
-  replicas: 2
+  # `replicas` is omitted, so that `kubectl apply` keeps the number that `kubectl scale` or an autoscaler has set.
   podManagementPolicy: Parallel
   selector:
     matchLabels: *labels
@@ -67,10 +67,9 @@ spec:
                 name: orchestra
             - secretRef:
                 name: orchestra
-            # Holds ORCHESTRA_AGENT_MODEL and the providers' keys. Without it, agents use the built-in model.
+            # Holds ORCHESTRA_AGENT_MODEL and the providers' keys. If it is empty, agents use the built-in model.
             - secretRef:
                 name: model
-                optional: true
           env:
             - name: ORCHESTRA_NODE_ID
               valueFrom:

@@ -20,7 +20,7 @@ metadata:
   labels: &labels
     app.kubernetes.io/name: gateway
 spec:
-  replicas: 2
+  # `replicas` is omitted, so that `kubectl apply` keeps the number that `kubectl scale` or an autoscaler has set.
   strategy:
     rollingUpdate:
       maxUnavailable: 0

@@ -4,6 +4,7 @@ kind: Kustomization
 namespace: orchestra
 resources:
   - namespace.yaml
+  - network-policy.yaml
   - silo.yaml
   - agent.yaml
   - gateway.yaml
@@ -15,14 +16,14 @@ images:
   - name: orchestra
     newName: orchestra
     newTag: 0.1.0
+# Each generated name ends with a content hash, so a change triggers a rolling restart of the nodes that use it.
 configMapGenerator:
-  # The generated name ends with a content hash, so a change triggers a rolling restart of the nodes.
   - name: orchestra
     envs: [orchestra.env]
 secretGenerator:
-  # This name has no hash. Nodes with different secrets reject each other, so a change must not trigger a rolling
-  # restart.
+  # Before you change ORCHESTRA_CLUSTER_SECRET, read "Change the cluster secret" in ../README.md.
   - name: orchestra
     envs: [secret.env]
-    options:
-      disableNameSuffixHash: true
+  # Only the agent workers receive the keys of model providers.
+  - name: model
+    envs: [model.env]

@@ -18,7 +18,8 @@ spec:
       port: 7602
       targetPort: admin
 ---
-# The pod name is the node ID. Silos need no persistent volume, because their state is in Kafka.
+# The pod name is the node ID. A restarted silo gets the same name and volume, so it finds its local stores and reads
+# only the newest part of the changelog. If the volume is lost, the silo rebuilds the stores from Kafka.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -27,7 +28,7 @@ metadata:
     app.kubernetes.io/name: silo
 spec:
   serviceName: silo
-  replicas: 3
+  # `replicas` is omitted, so that `kubectl apply` keeps the number that `kubectl scale` or an autoscaler has set.
   # Start all pods concurrently. Rolling updates still replace one pod at a time.
   podManagementPolicy: Parallel
   # Give the partitions time to settle before a rolling update stops the next silo.
@@ -47,11 +48,12 @@ spec:
       # Service link variables could start with ORCHESTRA_, and nodes reject unknown variables with that prefix.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      securityContext: &pod-security
+      securityContext:
         runAsNonRoot: true
         runAsUser: 10001
         runAsGroup: 10001
         fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       affinity:
@@ -138,10 +140,16 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /var/lib/orchestra
-      volumes:
-        - name: data
-          emptyDir:
-            sizeLimit: 16Mi
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        # The claim uses the default storage class. Set storageClassName to choose a class of SSD block volumes.
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests:
+            # Keep this at twice ORCHESTRA_SILO_DISK_LIMIT_BYTES in orchestra.env.
+            storage: 32Gi
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

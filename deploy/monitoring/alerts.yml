@@ -1,4 +1,5 @@
-# Alerting rules for an Orchestra cluster. Each description tells the on-call engineer what to do.
+# Alerting rules for an Orchestra cluster. Each `runbook` annotation links to the alert's runbook entry, relative to the
+# root of the repository. `make lint` checks these links.
 groups:
   - name: orchestra
     rules:
@@ -8,6 +9,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.role }} {{ $labels.instance }} is not ready"
+          runbook: docs/operations/runbook.md#nodeisnotready
           description: Check the node's /health/ready for the cause, which is usually Kafka. The other nodes keep working.
 
       - alert: AgentsAreGone
@@ -16,7 +18,8 @@ groups:
         labels: {severity: page}
         annotations:
           summary: No agent worker is reachable
-          description: Workflows wait at their current steps and lose no data. Start agent workers.
+          runbook: docs/operations/runbook.md#agentsaregone
+          description: Workflows wait at their current steps until those steps time out. Start agent workers.
 
       - alert: RequestsFail
         expr: |
@@ -26,6 +29,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: More than 1% of gateway requests fail with a server error
+          runbook: docs/operations/runbook.md#requestsfail
           description: Workflows accepted with status 202 are safe. Check the gateway logs and whether the silos are ready.
 
       - alert: DeadLetters
@@ -35,6 +39,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: Records could not be processed, or agents have failed
+          runbook: docs/operations/runbook.md#deadletters
           description: |
             See GET /v1/dead-letters or the web UI for the records and their errors. Fix the cause, then replay the records.
             If an agent failed, rerun that step of its workflow with `orchestra workflow reset ID --to STEP`.
@@ -47,6 +52,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: More than 10% of the tasks for {{ $labels.gen_ai_agent_name }} fail
+          runbook: docs/operations/runbook.md#tasksfail
           description: Check the agent worker logs. If a model is unavailable, workflows retry until the step times out.
 
       - alert: CommitsAreSlow
@@ -55,4 +61,5 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: The p99 commit latency is above one second
+          runbook: docs/operations/runbook.md#commitsareslow
           description: Every durable operation waits for a commit. Check Kafka's disks and the network to the brokers.
