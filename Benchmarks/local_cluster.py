@@ -11,12 +11,13 @@ import tempfile
 
 
 @contextlib.contextmanager
-def local_cluster(binary, silos=1, agents=1, gateways=1, partitions=16, settings=None):
+def local_cluster(binary, silos=1, agents=1, gateways=1, partitions=16, settings=None, folder=None):
     """Runs `orchestra up` in a temporary data directory, and yields the cluster description (as in cluster.json).
 
     On exit, stops the cluster and deletes the directory. `settings` holds additional environment variables.
+    `folder` names a data directory to use instead, which is not deleted.
     """
-    data = tempfile.mkdtemp(prefix="orchestra-bench-")
+    data = folder or tempfile.mkdtemp(prefix="orchestra-bench-")
     up = subprocess.Popen(
         [binary, "up", "--json", "--ports", "auto", "--data-dir", data]
         + ["--silos", str(silos), "--agents", str(agents), "--gateways", str(gateways)],
@@ -33,4 +34,5 @@ def local_cluster(binary, silos=1, agents=1, gateways=1, partitions=16, settings
     finally:
         up.send_signal(signal.SIGTERM)
         up.wait(timeout=60)
-        shutil.rmtree(data, ignore_errors=True)
+        if not folder:
+            shutil.rmtree(data, ignore_errors=True)
