@@ -193,8 +193,9 @@ class ProtocolTests(ServerTestCase):
     """Checks how the server treats mistakes that discord.py does not make."""
 
     def setUp(self):
-        self.start_server(uses_tls=True)
-        self.context = ssl.create_default_context(cafile=self.server.certificate)
+        # The threaded client of `websockets` reads and writes one TLS socket from two threads, which OpenSSL does not
+        # support. Its handshake then hangs occasionally, so these tests do not use TLS.
+        self.start_server()
         self.messages = f"/channels/{self.channel}/messages"
 
     def request(self, method, path, body=None):
@@ -204,7 +205,7 @@ class ProtocolTests(ServerTestCase):
             self.server.api_url + path, data, headers | {"Content-Type": "application/json"}, method=method
         )
         try:
-            response = urllib.request.urlopen(request, timeout=20, context=self.context)
+            response = urllib.request.urlopen(request, timeout=20)
         except urllib.error.HTTPError as error:
             response = error
         with response:
@@ -213,7 +214,7 @@ class ProtocolTests(ServerTestCase):
     @contextlib.contextmanager
     def connect(self, op, **data):
         url = self.server.resume_url if op == 6 else self.server.gateway_url
-        with websockets.sync.client.connect(f"{url}/?v=10&encoding=json", ssl=self.context, proxy=None) as socket:
+        with websockets.sync.client.connect(f"{url}/?v=10&encoding=json", proxy=None) as socket:
             self.assertEqual(json.loads(socket.recv(20))["op"], 10)
             socket.send(json.dumps({"op": op, "d": {"token": self.server.token} | data}))
             yield socket
@@ -237,10 +238,11 @@ class ProtocolTests(ServerTestCase):
             self.assertEqual(caught.exception.rcvd.code, code)
 
     def test_the_certificate_is_not_trusted_by_default(self):
-        self.context = ssl.create_default_context()
-        with self.assertRaises(ssl.SSLCertVerificationError), self.identify():
-            pass
-        self.assertEqual((self.server.handshakes, self.server.gateway.peak_connections), (1, 0))
+        self.addCleanup((server := DiscordServer(uses_tls=True)).stop)
+        with self.assertRaises(urllib.error.URLError) as caught:
+            urllib.request.urlopen(server.api_url, timeout=20, context=ssl.create_default_context())
+        self.assertIsInstance(caught.exception.reason, ssl.SSLCertVerificationError)
+        self.assertEqual((server.handshakes, server.requests), (1, []))
 
     def test_heartbeats_are_acknowledged_until_acks_are_withheld(self):
         with self.identify() as socket:
