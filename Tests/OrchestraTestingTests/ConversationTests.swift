@@ -218,6 +218,14 @@ import Testing
         func add(_ event: ConversationEvent) { events.withLock { $0.append(event) } }
     }
 
+    @Test func streamedAnswerDoesNotStayInMemory() async throws {
+        let cluster = try await TestCluster(agents: [Self.desk], model: Self.model)
+        let chat = try await cluster.client.conversation("chat", with: "desk")
+        let stream = try cluster.client.grain(TokenStream.self, key: "chat")
+        #expect(try await chat.send("look 17") { _ in } == "It says: 9900 cents")
+        #expect(try await stream.query(TokenStream.Read(attempt: 0, start: .init())).value?.text ?? "" == "")
+    }
+
     @Test func listenerReceivesEveryEvent() async throws {
         let cluster = try await TestCluster(agents: [Self.desk], model: Self.model)
         let chat = try await cluster.client.conversation("chat-8", with: "desk")

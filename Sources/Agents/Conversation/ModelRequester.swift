@@ -137,6 +137,8 @@ struct ModelRequester {
             var message = response.message.withoutProviderData
             if isHeldBack { message.parts = [] }
             await publisher.end(with: message)
+        } else {
+            await publisher.release()
         }
         return response
     }

@@ -3,7 +3,7 @@ import OrchestraGrains
 import OrchestraModels
 import Synchronization
 
-/// Buffers a model's response for subscribers until the response is added to the transcript.
+/// Buffers a model's response for subscribers while the model generates it and its tools run.
 ///
 /// The buffer exists only in memory, and a model request never waits for it.
 struct TokenStream: InMemoryGrain, Codable {
@@ -49,6 +49,12 @@ struct TokenStream: InMemoryGrain, Codable {
         var start = Position()
     }
 
+    /// Frees the text of an attempt whose response is complete. Subscribers receive the rest from the transcript.
+    struct Release: GrainCommand {
+        typealias Reply = Bool
+        var attempt: Int64
+    }
+
     /// Returns the buffered response. If it belongs to the given attempt, the part before `start` is omitted.
     struct Read: GrainQuery {
         typealias Reply = Chunk?
@@ -79,6 +85,12 @@ struct TokenStream: InMemoryGrain, Codable {
                 stream.chunk?.append(new)
             }
             return stream.chunk?.end
+        }
+        Command(Release.self) { stream, command, _ in
+            guard stream.chunk?.attempt == command.attempt else { return false }
+            stream.chunk?.text = ""
+            stream.chunk?.reasoning = ""
+            return true
         }
         Query(Read.self) { stream, query, _ in
             stream.chunk?.attempt == query.attempt ? stream.chunk?.suffix(from: query.start) : stream.chunk
@@ -132,6 +144,12 @@ final class TokenPublisher: Sendable {
         var chunk = output.withLock { $0 }
         (chunk.text, chunk.reasoning, chunk.calls) = (message.content, message.reasoning, message.toolCalls)
         _ = try? await stream.send(TokenStream.Append(chunk: chunk), timeout: .milliseconds(500))
+    }
+
+    /// Frees the published text, which the silo would otherwise keep until the grain has been idle for minutes.
+    func release() async {
+        let attempt = output.withLock { $0.attempt }
+        _ = try? await stream.send(TokenStream.Release(attempt: attempt), timeout: .milliseconds(500))
     }
 
     /// Publishes text until the task is cancelled. Subscribers receive any remaining text from the transcript.
