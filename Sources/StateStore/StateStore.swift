@@ -192,16 +192,8 @@ package final class StateStore {
 
     /// Passes the matching grains to a closure in the order of their times, until it returns `false`.
     package func search(_ filter: ListingFilter, _ receive: (GrainID, Timestamp) -> Bool) throws(StoreError) {
-        // SQLite has no statistics here, so the most selective index is chosen by the kind of filter.
-        // Most workflows are completed, so that status is the least selective filter.
-        let isCompleted = filter.status == "completed"
-        let indexes = [
-            ("by_approval", filter.awaitsApproval), ("by_owner", filter.owner != nil),
-            ("by_status", filter.status != nil && !isCompleted), ("by_tenant", filter.tenant ?? .none != .none),
-            ("by_name", filter.name != nil), ("by_status", isCompleted),
-        ]
-        let attributes = filter.attributes.sorted { $0.key < $1.key }
-        let usesAttribute = !attributes.isEmpty && !filter.awaitsApproval && filter.owner == nil
+        let (attributes, grainIndex) = try plan(filter)
+        let usesAttribute = grainIndex == nil
         let time = usesAttribute ? "a.at" : "g.at"
         var conditions = ["\(time) >= ?", "\(time) <= ?"]
         var values: [Database.Value] = [.time(filter.earliest), .time(filter.latest)]
@@ -223,14 +215,49 @@ package final class StateStore {
         if filter.awaitsApproval { conditions.append("awaits_approval = 1") }
         if filter.tenant ?? .none != .none { conditions.append("tenant <> ''") }
         let tables =
-            usesAttribute
-            ? "attributes a INDEXED BY by_attribute CROSS JOIN grains g ON g.id = a.grain"
-            : "grains g INDEXED BY \(indexes.first(where: \.1)?.0 ?? "by_time")"
+            grainIndex.map { "grains g INDEXED BY \($0)" }
+            ?? "attributes a INDEXED BY by_attribute CROSS JOIN grains g ON g.id = a.grain"
         try database.run(
             "SELECT g.key, \(time) FROM \(tables) WHERE \(conditions.joined(separator: " AND ")) "
                 + "ORDER BY \(time) \(filter.isOldestFirst ? "ASC" : "DESC")",
             values
         ) { row throws(StoreError) in receive(try row.grain(0), row.time(1)) }
+    }
+
+    /// Chooses the index that a search scans. SQLite cannot choose well, because the store keeps no statistics.
+    ///
+    /// - Returns: The filter's attributes, rarest first, and an index of the grains. The index is `nil` if the search
+    ///   should scan the grains that have the first attribute.
+    private func plan(
+        _ filter: ListingFilter
+    ) throws(StoreError) -> (attributes: [(key: String, value: String)], grainIndex: String?) {
+        // Most workflows are completed, so that status is the least selective filter.
+        let isCompleted = filter.status == "completed"
+        let indexes = [
+            ("by_approval", filter.awaitsApproval), ("by_owner", filter.owner != nil),
+            ("by_status", filter.status != nil && !isCompleted), ("by_tenant", filter.tenant ?? .none != .none),
+            ("by_name", filter.name != nil), ("by_status", isCompleted),
+        ]
+        let index = indexes.first(where: \.1)?.0 ?? "by_time"
+        guard !filter.attributes.isEmpty, !filter.awaitsApproval else { return (Array(filter.attributes), index) }
+        var counted: [(count: Int64, key: String, value: String)] = []
+        for (key, value) in filter.attributes {
+            let count = try estimate("attributes WHERE name = ? AND value = ?", [.text(key), .text(value)])
+            counted.append((count, key, value))
+        }
+        counted.sort { ($0.count, $0.key) < ($1.count, $1.key) }
+        var rarest: (count: Int64, index: String?) = (counted[0].count, nil)
+        for case (let column, let value?) in [("owner", filter.owner), ("status", filter.status), ("name", filter.name)]
+        {
+            let count = try estimate("grains INDEXED BY by_\(column) WHERE \(column) = ?", [.text(value)])
+            if count < rarest.count { rarest = (count, "by_\(column)") }
+        }
+        return (counted.map { ($0.key, $0.value) }, rarest.index)
+    }
+
+    /// Counts the entries of an index, and stops at a number that takes well under a millisecond to reach.
+    private func estimate(_ source: String, _ values: [Database.Value]) throws(StoreError) -> Int64 {
+        try database.rows("SELECT count(*) FROM (SELECT 1 FROM \(source) LIMIT 2000)", values) { $0.integer(0) }[0]
     }
 }
 

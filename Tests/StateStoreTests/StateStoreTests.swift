@@ -102,6 +102,33 @@ import Testing
         #expect(try keys([:]) == ["b", "a"])
     }
 
+    /// Each filter has a different rarest condition, so each search scans a different index.
+    @Test func searchAppliesAllConditionsWhicheverIsRarest() throws {
+        let store = try open()
+        let grains = (0..<30).map { number in
+            let listing = Listing(
+                name: number == 4 ? "Audit" : "Order", status: number < 3 ? "failed" : "completed",
+                owner: number == 6 ? "ada" : "bob", at: time(Int64(number)), awaitsApproval: false,
+                attributes: ["region": "r\(number % 2)", "customer": "c\(number % 15)"])
+            return ("\(number)", put("", listing: listing))
+        }
+        try write(Dictionary(uniqueKeysWithValues: grains), to: store)
+        func keys(_ narrow: (inout ListingFilter) -> Void) throws -> [String] {
+            var (filter, keys): (ListingFilter, [String]) = (ListingFilter(type: "workflow"), [])
+            filter.attributes = ["region": "r0"]
+            narrow(&filter)
+            try store.search(filter) { grain, _ in
+                keys.append(grain.key)
+                return true
+            }
+            return keys
+        }
+        #expect(try keys { $0.status = "failed" } == ["2", "0"])
+        #expect(try keys { $0.name = "Audit" } == ["4"])
+        #expect(try keys { $0.owner = "ada" } == ["6"])
+        #expect(try keys { $0.attributes["customer"] = "c1" } == ["16"])
+    }
+
     @Test func rejectsTheStoreOfAnotherChangelog() throws {
         try write(["a": put("state")], to: open())
         #expect(#expect(throws: StoreError.self) { try open(identity: "second") }?.kind == .corrupt)
