@@ -247,8 +247,8 @@ package final class StateStore {
         }
         counted.sort { ($0.count, $0.key) < ($1.count, $1.key) }
         var rarest: (count: Int64, index: String?) = (counted[0].count, nil)
-        for case (let column, let value?) in [("owner", filter.owner), ("status", filter.status), ("name", filter.name)]
-        {
+        let columns = [("owner", filter.owner), ("status", filter.status), ("name", filter.name)]
+        for case (let column, let value?) in columns {
             let count = try estimate("grains INDEXED BY by_\(column) WHERE \(column) = ?", [.text(value)])
             if count < rarest.count { rarest = (count, "by_\(column)") }
         }
