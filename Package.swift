@@ -103,6 +103,7 @@ let package = Package(
         systemLibrary("COpenSSL", pkgConfig: "openssl", apt: "libssl-dev", brew: "openssl@3"),
         systemLibrary("CLZ4", pkgConfig: "liblz4", apt: "liblz4-dev", brew: "lz4"),
         systemLibrary("CLibPQ", pkgConfig: "libpq", apt: "libpq-dev", brew: "libpq"),
+        systemLibrary("CCMark", pkgConfig: "libcmark-gfm", apt: "libcmark-gfm-extensions-dev", brew: "cmark-gfm"),
 
         // Foundations.
         module("Core", []),
@@ -112,6 +113,7 @@ let package = Package(
 
         // Wrappers of C libraries.
         module("Compression", ["OrchestraCLZ4", "OrchestraCore"]),
+        module("Markdown", ["OrchestraCCMark", "OrchestraCore"]),
         module("HTTPClient", ["OrchestraCCurl", "OrchestraCore"]),
         module("AvroRegistry", ["OrchestraAvro", "OrchestraCAvro", "OrchestraCore", "OrchestraHTTPClient"]),
         module("TLS", ["OrchestraCOpenSSL", nio]),
@@ -158,6 +160,12 @@ let package = Package(
                 "OrchestraAgents", "OrchestraCore", "OrchestraGrains", "OrchestraKnowledge", "OrchestraSessions",
                 "OrchestraWorkflows",
             ]),
+        module(
+            "Evaluations",
+            [
+                "OrchestraAgents", "OrchestraCore", "OrchestraGrains", "OrchestraKernel", "OrchestraModels",
+                "OrchestraRecords", "OrchestraWorkflows",
+            ]),
         module("Postgres", ["OrchestraCLibPQ", "OrchestraCore", "OrchestraKnowledge"]),
         module(
             "AgentFiles",
@@ -167,9 +175,10 @@ let package = Package(
         module(
             "Testing",
             [
-                "OrchestraAgents", "OrchestraAvro", "OrchestraCore", "OrchestraEventLog", "OrchestraGrains",
-                "OrchestraKernel", "OrchestraKnowledge", "OrchestraModels", "OrchestraOperations", "OrchestraRecords",
-                "OrchestraSessions", "OrchestraSilo", "OrchestraTeams", "OrchestraWorkflows", logging,
+                "OrchestraAgents", "OrchestraAvro", "OrchestraCore", "OrchestraEvaluations", "OrchestraEventLog",
+                "OrchestraGrains", "OrchestraKernel", "OrchestraKnowledge", "OrchestraModels", "OrchestraOperations",
+                "OrchestraRecords", "OrchestraSessions", "OrchestraSilo", "OrchestraTeams", "OrchestraWorkflows",
+                logging,
             ]),
 
         // The runtime.
@@ -205,11 +214,11 @@ let package = Package(
         module(
             "Gateway",
             [
-                "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore", "OrchestraEventLog",
-                "OrchestraGrains", "OrchestraKernel", "OrchestraKnowledge", "OrchestraModels", "OrchestraOperations",
-                "OrchestraPage", "OrchestraRecords", "OrchestraSessions", "OrchestraTLS", "OrchestraTransport",
-                "OrchestraWebSocket", "OrchestraWorkflows", crypto, deque, hummingbird, jwt, lifecycle, logging,
-                metrics, nio, nioHTTP1,
+                "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore", "OrchestraEvaluations",
+                "OrchestraEventLog", "OrchestraGrains", "OrchestraKernel", "OrchestraKnowledge", "OrchestraMarkdown",
+                "OrchestraModels", "OrchestraOperations", "OrchestraPage", "OrchestraRecords", "OrchestraSessions",
+                "OrchestraTLS", "OrchestraTransport", "OrchestraWebSocket", "OrchestraWorkflows", crypto, deque,
+                hummingbird, jwt, lifecycle, logging, metrics, nio, nioHTTP1,
             ]),
         // Discord has no package access, so it can use only the API that applications have.
         .target(
@@ -233,8 +242,8 @@ let package = Package(
             "Node",
             [
                 "OrchestraAgentFiles", "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry",
-                "OrchestraBlobStores", "OrchestraCore", "OrchestraDiscord", "OrchestraEventLog", "OrchestraGateway",
-                "OrchestraGrains", "OrchestraHTTPClient", "OrchestraKernel", "OrchestraKnowledge",
+                "OrchestraBlobStores", "OrchestraCore", "OrchestraDiscord", "OrchestraEvaluations", "OrchestraEventLog",
+                "OrchestraGateway", "OrchestraGrains", "OrchestraHTTPClient", "OrchestraKernel", "OrchestraKnowledge",
                 "OrchestraMembership", "OrchestraMembershipNetwork", "OrchestraModels", "OrchestraOperations",
                 "OrchestraPlacement", "OrchestraRecords", "OrchestraSessions", "OrchestraSilo", "OrchestraTLS",
                 "OrchestraTransport", "OrchestraWorkflows", localBroker, localRegistry, configuration, coreMetrics,
@@ -244,21 +253,21 @@ let package = Package(
             "CLI",
             [
                 "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraBackup", "OrchestraBlobStores",
-                "OrchestraClient", "OrchestraCore", "OrchestraEventLog", "OrchestraGateway", "OrchestraGrains",
-                "OrchestraHTTPClient", "OrchestraKernel", "OrchestraKnowledge", "OrchestraMembershipNetwork",
-                "OrchestraModels", "OrchestraNode", "OrchestraOperations", "OrchestraSilo", "OrchestraTLS",
-                "OrchestraTransport", "OrchestraWorkflows", localBroker, argumentParser, lifecycle, logging, tracing,
-                unixSignals,
+                "OrchestraClient", "OrchestraCore", "OrchestraEvaluations", "OrchestraEventLog", "OrchestraGateway",
+                "OrchestraGrains", "OrchestraHTTPClient", "OrchestraKernel", "OrchestraKnowledge",
+                "OrchestraMembershipNetwork", "OrchestraModels", "OrchestraNode", "OrchestraOperations",
+                "OrchestraSilo", "OrchestraTLS", "OrchestraTransport", "OrchestraWorkflows", localBroker,
+                argumentParser, lifecycle, logging, tracing, unixSignals,
             ]),
         library(
             "Orchestra",
             [
                 "OrchestraAgents", "OrchestraAvro", "OrchestraCLI", "OrchestraClient", "OrchestraCore",
-                "OrchestraGateway", "OrchestraGrains", "OrchestraKernel", "OrchestraKnowledge", "OrchestraModels",
-                "OrchestraNode", "OrchestraOperations", "OrchestraRecords", "OrchestraSessions", "OrchestraTeams",
-                "OrchestraWorkflows",
+                "OrchestraEvaluations", "OrchestraGateway", "OrchestraGrains", "OrchestraKernel", "OrchestraKnowledge",
+                "OrchestraModels", "OrchestraNode", "OrchestraOperations", "OrchestraRecords", "OrchestraSessions",
+                "OrchestraTeams", "OrchestraWorkflows",
             ]),
-        executable("OrchestraCommand", ["Orchestra"], path: "Sources/OrchestraCommand"),
+        executable("OrchestraCommand", ["Orchestra", "OrchestraAgents"], path: "Sources/OrchestraCommand"),
 
         // Benchmarks and simulators.
         executable(
@@ -311,6 +320,8 @@ let package = Package(
         tests("ChannelTests", ["OrchestraCore", "OrchestraDiscord", "OrchestraWebSocket", nio]),
         tests("OperationsTests", ["OrchestraTesting"]),
         tests("KnowledgeTests", ["OrchestraGrains", "OrchestraKnowledge", "OrchestraPostgres", "OrchestraTesting"]),
+        tests("EvaluationsTests", ["OrchestraTesting"]),
+        tests("MarkdownTests", ["OrchestraCore", "OrchestraMarkdown"]),
         tests("TeamsTests", ["OrchestraTesting"]),
         tests("StateStoreTests", ["OrchestraCore", "OrchestraStateStore"]),
         tests("CoreTests", ["OrchestraCore"]),

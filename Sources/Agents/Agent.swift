@@ -26,7 +26,7 @@ public struct Agent: Sendable {
     ///
     /// It runs again after a retryable error, as the step's `RetryPolicy` allows, and after a crash of its worker. It
     /// must return soon after its Swift task is cancelled.
-    public let run: @Sendable (AgentContext) async throws -> String
+    public internal(set) var run: @Sendable (AgentContext) async throws -> String
     /// The runner for model requests and tool calls, or `nil` if the agent was created from a closure.
     var runner: AgentRunner?
     /// The type of the workflow with which the agent answers, if it has one.
@@ -45,6 +45,8 @@ public struct Agent: Sendable {
     /// Whether a duplicate run costs money or has side effects. A worker holds a possibly redelivered task of such an
     /// agent until the workflow confirms that it still needs the result.
     package var isCostly: Bool { runner != nil || isExecutor }
+    /// Whether the agent sends model requests with instructions of its own.
+    package var hasInstructions: Bool { runner != nil }
     /// Whether callers can have a conversation with the agent.
     package var holdsConversations: Bool { (runner != nil || workflow != nil) && !isHelper }
     /// The tools that clients may call directly, without the agent's model.
@@ -126,6 +128,8 @@ public struct AgentContext: Sendable {
     /// The message that the task's conversation works on.
     var origin = Origin()
     let cancellation = CancellationGate()
+    /// Lets a test cluster replace or interrupt tool calls.
+    var toolHook: ToolHook?
 
     package init(
         taskID: String, workflowID: String, workflow: String? = nil, input: String, attempt: Int = 1,
@@ -169,20 +173,6 @@ public struct AgentContext: Sendable {
         _ plugin: String, _ function: String, _ arguments: KernelArguments? = nil
     ) async throws(KernelError) -> String {
         try await kernel.invoke(plugin, function, arguments ?? KernelArguments(input: input)).text
-    }
-
-    /// Records a call that did not use the kernel, so that the call appears in the task's result.
-    ///
-    /// Function calls and model requests that use ``kernel`` are recorded automatically.
-    ///
-    /// - Parameters:
-    ///   - plugin: The plugin's name.
-    ///   - function: The function's name.
-    ///   - output: The output to include in the task's result.
-    ///   - model: The model that generated the output. The default is none.
-    public func recordToolCall(plugin: String, function: String, output: String, model: String? = nil) {
-        recorder.record(plugin: plugin, function: function, output: output)
-        if let model { recorder.record(model: model) }
     }
 
     /// The function calls and the model that have been recorded so far.

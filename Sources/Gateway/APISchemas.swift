@@ -61,7 +61,7 @@ enum APISchemas {
                     ("startAt", ["type": "string", "format": "date-time"]),
                 ], required: ["workflow", "input"], isClosed: true)
         }
-        return sessions + knowledge + operations + [
+        return sessions + knowledge + operations + evaluations + [
             ("Trigger", ["oneOf": .array(triggers)]),
             ("Accepted", object([("workflowId", text), ("status", text)], required: ["workflowId", "status"])),
             (
@@ -88,6 +88,7 @@ enum APISchemas {
                         ("status", ["enum": ["waiting", "completed", "failed", "cancelled"]]), ("attempts", count),
                         ("worker", textOrNull), ("queuedAt", time), ("startedAt", time), ("finishedAt", time),
                         ("output", [:]), ("error", text), ("progress", text), ("workflowId", text), ("approval", text),
+                        ("model", text),
                         ("approvalRequest", .reference("ApprovalRequest")),
                     ], required: ["name", "kind", "status"])
             ),
@@ -173,6 +174,7 @@ enum APISchemas {
                     [
                         ("id", text), ("workflowId", text), ("step", text), ("title", text), ("details", text),
                         ("approvers", text), ("since", time), ("deadline", time), ("pastDecisions", pastDecisions),
+                        ("requester", textOrNull), ("tool", textOrNull),
                     ], required: ["id", "workflowId", "title", "approvers"])
             ),
             (

@@ -129,7 +129,12 @@ package final class Gateway: Service {
             sessions: SessionEndpoint(services: services, waits: waits, webhooks: configuration.webhooks),
             memories: MemoryEndpoint(services: services, agents: Set(configuration.agents.map(\.name))),
             knowledge: KnowledgeEndpoint(services: services, traces: traces),
-            operations: OperationEndpoint(services: services, accepted: accepted), sockets: SocketEndpoint(services),
+            operations: OperationEndpoint(services: services, accepted: accepted),
+            inspection: InspectionEndpoint(services: services),
+            evaluations: EvaluationEndpoint(
+                services: services, agents: configuration.agents + configuration.activities),
+            toolControls: ToolEndpoint(services: services, agents: configuration.agents),
+            sockets: SocketEndpoint(services),
             workflows: functions, version: configuration.version)
         var routes = Routes(access: access, audit: AuditLog(logger))
         api.add(to: &routes)

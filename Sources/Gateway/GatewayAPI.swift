@@ -6,9 +6,9 @@ import OrchestraWorkflows
 /// derived from it.
 struct GatewayAPI: Sendable {
     /// A regular expression that matches a pagination cursor.
-    private static let cursor = #"^([0-9]{1,15}\..+)?$"#
+    static let cursor = #"^([0-9]{1,15}\..+)?$"#
     /// The scopes besides `workflows:read` that can read a workflow. `workflows:run` reads only the caller's own.
-    private static let readers: [Scope] = [.runWorkflows, .manageWorkflows]
+    static let readers: [Scope] = [.runWorkflows, .manageWorkflows]
 
     let trigger: TriggerEndpoint
     let status: StatusEndpoint
@@ -25,6 +25,9 @@ struct GatewayAPI: Sendable {
     let memories: MemoryEndpoint
     let knowledge: KnowledgeEndpoint
     let operations: OperationEndpoint
+    let inspection: InspectionEndpoint
+    let evaluations: EvaluationEndpoint
+    let toolControls: ToolEndpoint
     let sockets: SocketEndpoint
     let workflows: [WorkflowFunction]
     let version: String
@@ -41,6 +44,9 @@ struct GatewayAPI: Sendable {
         memories.add(to: &routes)
         knowledge.add(to: &routes)
         operations.add(to: &routes)
+        inspection.add(to: &routes)
+        evaluations.add(to: &routes)
+        toolControls.add(to: &routes)
         // OpenAPI cannot describe a WebSocket protocol, so this endpoint is not in the document.
         routes.get(
             "/v1/ws", Endpoint("socket", for: .runWorkflows, or: [.readWorkflows, .manageWorkflows, .decide]),

@@ -33,6 +33,8 @@ package struct GatewayConfiguration: Sendable {
     package var spans: SpanSink?
     /// The application's agents.
     package var agents: [Agent] = []
+    /// The application's activities.
+    package var activities: [Agent] = []
     /// The pool of each activity, by name. Callers cannot run activities, but they can inspect their workers.
     package var pools: [String: AgentPool] = [:]
     /// The commands and queries of each of the application's grain types, by name.

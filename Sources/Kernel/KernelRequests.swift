@@ -94,6 +94,7 @@ extension Kernel {
         }
         operation.record(model: response.model, response.usage, duration: started.duration(to: .now))
         recorder?.record(model: response.model)
+        recorder?.record(response.usage)
         await settle?(response.usage?.isEstimated == true ? nil : response.usage)
         logger.debug("\(operation.spanName)", metadata: operation.metadata(response))
         switch response.finishReason {

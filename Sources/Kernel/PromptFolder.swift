@@ -6,9 +6,9 @@
 
 /// Loads prompts from folders with the layout `Plugin/Function/skprompt.txt`. Each prompt can have a `config.json` in
 /// the same folder.
-public enum PromptFolder {
+package enum PromptFolder {
     /// The maximum size of a prompt or configuration file, in bytes: 1 MiB.
-    public static let maximumFileSize = 1 << 20
+    package static let maximumFileSize = 1 << 20
 
     /// Loads every plugin in a folder.
     ///
@@ -16,7 +16,7 @@ public enum PromptFolder {
     /// - Returns: The plugins, sorted by name.
     /// - Throws: ``KernelError`` with `badPromptFolder` if the name is invalid or the folder cannot be loaded. The
     ///   message names the file or folder and the problem.
-    public static func plugins(in directory: String) throws(KernelError) -> [KernelPlugin] {
+    package static func plugins(in directory: String) throws(KernelError) -> [KernelPlugin] {
         var plugins: [KernelPlugin] = []
         for name in try folders(in: directory) {
             plugins.append(try plugin(at: "\(directory)/\(name)", named: name))
@@ -35,7 +35,7 @@ public enum PromptFolder {
     ///   - directory: The folder that contains one subfolder per function.
     ///   - name: The plugin's name.
     /// - Throws: ``KernelError`` with `badPromptFolder` if the name is invalid or the folder cannot be loaded.
-    public static func plugin(at directory: String, named name: String) throws(KernelError) -> KernelPlugin {
+    package static func plugin(at directory: String, named name: String) throws(KernelError) -> KernelPlugin {
         try checkName(name, of: directory)
         var functions: [KernelFunction] = []
         for function in try folders(in: directory) {
@@ -55,7 +55,7 @@ public enum PromptFolder {
     ///   - directory: The folder that contains `skprompt.txt` and, optionally, `config.json`.
     ///   - name: The function's name, unless `config.json` specifies another.
     /// - Throws: ``KernelError`` with `badPromptFolder` if the name is invalid or the folder cannot be loaded.
-    public static func function(at directory: String, named name: String) throws(KernelError) -> KernelFunction {
+    package static func function(at directory: String, named name: String) throws(KernelError) -> KernelFunction {
         try checkName(name, of: directory)
         let file = "\(directory)/config.json"
         let configuration =

@@ -1,3 +1,4 @@
+package import OrchestraModels
 import Synchronization
 
 /// Collects the function calls and the model name for a task's result.
@@ -15,6 +16,7 @@ package final class ReportRecorder: Sendable {
     }
 
     package func record(model: String) { entries.withLock { $0.model = model } }
+    package func record(_ usage: TokenUsage?) { entries.withLock { $0.usage = $0.usage + usage } }
 }
 
 /// The function outputs and the model name that appear in a task's result.
@@ -30,4 +32,6 @@ package struct AgentReport: Sendable, Hashable {
     package var functions: [Entry] = []
     /// The model that responded most recently.
     package var model: String?
+    /// The tokens of all model requests.
+    package var usage: TokenUsage?
 }

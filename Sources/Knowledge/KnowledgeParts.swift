@@ -1,5 +1,5 @@
 import OrchestraAgents
-package import OrchestraCore
+import OrchestraCore
 package import OrchestraGrains
 package import OrchestraKernel
 package import OrchestraWorkflows
@@ -26,14 +26,4 @@ extension Kernel {
     }
 
     var retrievalServices: Retrieval { retrieval as? Retrieval ?? Retrieval(store: EmbeddedVectorStore()) }
-}
-
-extension OrchestraClient {
-    /// Throws `forbidden` if a direct caller lacks the permission. Calls from application code are not checked.
-    package func require(_ permission: Caller.Permission, to action: String) throws(OrchestraError) {
-        guard caller.isDirect, !caller.has(permission), !caller.has(.manage) else { return }
-        throw OrchestraError(
-            .forbidden, "You need the scope workflows:\(permission.rawValue) to \(action).",
-            nextStep: "Use a key or a token with that scope.")
-    }
 }

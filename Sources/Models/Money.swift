@@ -6,19 +6,40 @@ public struct Money: Codable, Sendable, Hashable, Comparable, CustomStringConver
     /// Creates an amount from millionths of a currency unit.
     public init(micros: Int64) { self.micros = micros }
 
+    /// The largest amount that ``units(_:)`` and ``cents(_:)`` return, in currency units. A model can choose an amount,
+    /// so they clamp it instead of overflowing.
+    private static let maximumUnits: Int64 = 1_000_000_000_000
+
     /// Returns an amount in currency units, rounded to the nearest millionth. For example, 0.5 is half a dollar.
-    public static func units(_ amount: Double) -> Money { Money(micros: Int64((amount * 1e6).rounded())) }
-    /// Returns an amount in hundredths of a currency unit.
-    public static func cents(_ amount: Int) -> Money { Money(micros: Int64(amount) * 10_000) }
+    ///
+    /// The amount is clamped to plus or minus one trillion. A value that is not a number becomes one trillion.
+    public static func units(_ amount: Double) -> Money {
+        let limit = Double(maximumUnits)
+        return Money(micros: Int64(((amount.isNaN ? limit : min(max(amount, -limit), limit)) * 1e6).rounded()))
+    }
+
+    /// Returns an amount in hundredths of a currency unit, clamped to plus or minus one trillion units.
+    public static func cents(_ amount: Int) -> Money {
+        Money(micros: min(max(Int64(amount), -maximumUnits * 100), maximumUnits * 100) * 10_000)
+    }
+
+    /// Returns the sum of two amounts, clamped instead of overflowing.
+    package func adding(_ other: Money) -> Money {
+        let (sum, overflow) = micros.addingReportingOverflow(other.micros)
+        return Money(micros: overflow ? (micros < 0 ? .min : .max) : sum)
+    }
+
+    /// The amount with the opposite sign.
+    package var negated: Money { Money(micros: micros == .min ? .max : -micros) }
 
     public static func < (left: Money, right: Money) -> Bool { left.micros < right.micros }
 
     public var description: String {
-        let digits = String(abs(micros) % 1_000_000)
+        let digits = String(micros.magnitude % 1_000_000)
         let fraction = String(repeating: "0", count: 6 - digits.count) + digits
         let shown = fraction.reversed().drop { $0 == "0" }.reversed()
         return
-            "\(micros < 0 ? "-" : "")\(abs(micros) / 1_000_000).\(shown.count < 2 ? String(fraction.prefix(2)) : String(shown))"
+            "\(micros < 0 ? "-" : "")\(micros.magnitude / 1_000_000).\(shown.count < 2 ? String(fraction.prefix(2)) : String(shown))"
     }
 }
 

@@ -2,6 +2,7 @@ import OrchestraAgentFiles
 public import OrchestraAgents
 public import OrchestraCore
 import OrchestraDiscord
+import OrchestraEvaluations
 public import OrchestraGateway
 public import OrchestraGrains
 public import OrchestraKnowledge
@@ -65,11 +66,12 @@ public struct Orchestra: Sendable {
         self.grains = hiddenGrains + grains
         self.agents =
             [.summarizer] + agents.withHelpers
-            + (activities + [WebhookSender.declaration] + KnowledgeParts.activities + OperationParts.activities).map(
+            + (activities + [WebhookSender.declaration] + KnowledgeParts.activities + OperationParts.activities
+            + EvaluationParts.activities).map(
                 Agent.init)
         self.workflows =
             WorkflowCatalog.builtIn + ConversationParts.workflows + SessionParts.workflows + KnowledgeParts.workflows
-            + OperationParts.workflows
+            + OperationParts.workflows + EvaluationParts.workflows
             + workflows + self.agents.workflows(besides: workflows)
         ownWorkflows = workflows
     }

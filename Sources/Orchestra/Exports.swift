@@ -5,6 +5,7 @@
 @_exported public import OrchestraCLI
 @_exported public import OrchestraClient
 @_exported public import OrchestraCore
+@_exported public import OrchestraEvaluations
 @_exported public import OrchestraGateway
 @_exported public import OrchestraGrains
 @_exported public import OrchestraKernel

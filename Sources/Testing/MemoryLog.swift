@@ -54,6 +54,7 @@ package final class MemoryLog: Sendable {
         /// The current epoch of each transactional id.
         var epochs: [String: Int] = [:]
         var faults: [Fault] = []
+        var faultPlan: (@Sendable (TransactionBatch) -> Fault?)?
         /// A predicate for records that abort their transaction with a size error.
         var poison: (@Sendable (ProducerRecord) -> Bool)?
         var commits: [TransactionBatch] = []
@@ -92,6 +93,11 @@ package final class MemoryLog: Sendable {
     /// Sets a hook that every producer and reader awaits before each operation.
     package func setOperationHook(_ operationHook: @escaping @Sendable () async -> Void) {
         state.withLock { $0.operationHook = operationHook }
+    }
+
+    /// Sets a closure that chooses the fault of each commit for which none was injected.
+    func setFaultPlan(_ plan: @escaping @Sendable (TransactionBatch) -> Fault?) {
+        state.withLock { $0.faultPlan = plan }
     }
 
     private func runOperationHook() async { await state.withLock { $0.operationHook }?() }
@@ -244,7 +250,7 @@ package final class MemoryLog: Sendable {
                     removeWaitingReaders(&state)
                 )
             }
-            let fault = state.faults.isEmpty ? nil : state.faults.removeFirst()
+            let fault = state.faults.isEmpty ? state.faultPlan?(batch) : state.faults.removeFirst()
             let error: EventLogError?
             switch fault {
             case nil, .some(.none):

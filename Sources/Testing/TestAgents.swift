@@ -17,10 +17,12 @@ final class TestAgents: Sendable {
     private let executions: [AgentPool: TaskExecution]
     private let log: MemoryLog
     private let codec: MemoryCodec
+    private let interference: Interference
     private let state = Mutex(State())
 
     init(
         _ agents: [Agent], kernel: Kernel, cluster: OrchestraClient, log: MemoryLog, codec: MemoryCodec,
+        interference: Interference,
         now: @escaping @Sendable () -> Timestamp, logger: Logger
     ) {
         executions = Dictionary(grouping: agents, by: \.pool).reduce(into: [:]) { executions, entry in
@@ -28,7 +30,7 @@ final class TestAgents: Sendable {
                 entry.value, worker: "test", pool: entry.key, kernel: kernel, cluster: cluster,
                 now: now, logger: logger)
         }
-        (self.log, self.codec) = (log, codec)
+        (self.log, self.codec, self.interference) = (log, codec, interference)
     }
 
     /// Whether every task has finished.
@@ -68,7 +70,7 @@ final class TestAgents: Sendable {
                         state.withLock { $0.running += 1 }
                         group.addTask {
                             defer { self.state.withLock { $0.running -= 1 } }
-                            try await self.publish(execution.run(task).0)
+                            try await self.publish(self.interference.run(task, execution))
                         }
                     }
                 }

@@ -1,5 +1,6 @@
 @_exported public import OrchestraAgents
 @_exported public import OrchestraCore
+@_exported public import OrchestraEvaluations
 @_exported public import OrchestraGrains
 @_exported public import OrchestraKernel
 @_exported public import OrchestraKnowledge
@@ -34,7 +35,7 @@
 public final class TestCluster: Sendable {
     /// A client without an identity that reaches all tenants, like a program that connects with the cluster secret.
     public let client: OrchestraClient
-    private let world: TestWorld
+    let world: TestWorld
 
     /// Starts a cluster and waits until it is ready.
     ///

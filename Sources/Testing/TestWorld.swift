@@ -1,6 +1,7 @@
 import Logging
 import OrchestraAgents
 import OrchestraCore
+import OrchestraEvaluations
 import OrchestraEventLog
 import OrchestraOperations
 import OrchestraRecords
@@ -35,6 +36,8 @@ final class TestWorld: GrainCallHandler {
     private static let longestJumpWhileListening = Duration.seconds(2)
     private static let pollInterval = Duration.microseconds(300)
 
+    static let builtInActivities = KnowledgeParts.activities + OperationParts.activities + EvaluationParts.activities
+
     private let log = MemoryLog()
     private let codec = MemoryCodec()
     let blobStore = MemoryBlobStore()
@@ -42,6 +45,7 @@ final class TestWorld: GrainCallHandler {
     private let limits: GrainLimits
     private let logger = Logger(label: "orchestra.testing") { _ in SwiftLogNoOpLogHandler() }
     private let state = Mutex(State())
+    let interference = Interference()
 
     init(
         model: any ChatCompletion, prompts: String?, embeddingModel: (any EmbeddingModel)?,
@@ -59,6 +63,7 @@ final class TestWorld: GrainCallHandler {
         kernel.embeddingModel = embeddingModel
         kernel.use(vectorStore)
         self.kernel = kernel
+        log.setFaultPlan { [interference] in interference.fault(of: $0) }
     }
 
     var now: Timestamp { state.withLock { $0.now } }
@@ -66,7 +71,7 @@ final class TestWorld: GrainCallHandler {
     // MARK: Lifecycle
 
     func start(grains: [any Grain.Type], workflows: [any Workflow.Type], agents: [Agent]) async throws {
-        let agents = agents.withHelpers + (KnowledgeParts.activities + OperationParts.activities).map(Agent.init)
+        let agents = agents.withHelpers + TestWorld.builtInActivities.map(Agent.init)
         let generation = state.withLock { state in
             state.generation += 1
             return state.generation
@@ -82,6 +87,7 @@ final class TestWorld: GrainCallHandler {
         configuration.tick = .milliseconds(1)
         let catalog = try WorkflowCatalog(
             WorkflowCatalog.builtIn + ConversationParts.workflows + KnowledgeParts.workflows + OperationParts.workflows
+                + EvaluationParts.workflows
                 + workflows
                 + agents.workflows(besides: workflows),
             agents: agents.routes, logger: logger,
@@ -103,7 +109,7 @@ final class TestWorld: GrainCallHandler {
         let client = OrchestraClient(handler: self, blobStore: blobStore)
         catalog.blobs.connect(client)
         let workers = TestAgents(
-            builtIn + agents, kernel: kernel, cluster: client, log: log, codec: codec,
+            builtIn + agents, kernel: kernel, cluster: client, log: log, codec: codec, interference: interference,
             now: { [weak self] in self?.now ?? .now }, logger: logger)
         let failure = Mutex<(any Error)?>(nil)
         let serving = Task {
@@ -163,7 +169,12 @@ final class TestWorld: GrainCallHandler {
     func handle(_ request: GrainCallRequest) async throws(OrchestraError) -> GrainCallReply {
         let isListening = request.grain.type == ConversationParts.tokenStreamType && request.newerThan != nil
         let isCommand = request.kind == .command
+        // A batch operation matches only earlier workflows, and the clock has stood still since the test started them.
+        let startsBatch =
+            request.method == StartWorkflow.name
+            && (try? MessageCoding.decode(StartWorkflow.self, from: request.payload))?.workflow == BatchOperation.name
         let (silo, now) = state.withLock { state in
+            if startsBatch { state.now = state.now.advanced(by: .milliseconds(1)) }
             state.calls += 1
             state.commands += isCommand ? 1 : 0
             state.listeners += isListening ? 1 : 0
@@ -186,7 +197,17 @@ final class TestWorld: GrainCallHandler {
                 callEnds: now.advanced(by: request.timeLeft),
                 random: (.random(in: .min ... .max), .random(in: .min ... .max)))
         }
-        return try await silo.handle(request)
+        // A node retries a call whose silo has crashed, with the same request id.
+        let end = ContinuousClock.now + TestWorld.waitTimeout
+        while true {
+            do throws(OrchestraError) {
+                return try await silo.handle(request)
+            } catch {
+                guard interference.crash != nil, [.unavailable, .outcomeUnknown].contains(error.code),
+                    ContinuousClock.now < end, (try? await Task.sleep(for: TestWorld.pollInterval)) != nil
+                else { throw error }
+            }
+        }
     }
 
     // MARK: Time
@@ -249,6 +270,13 @@ final class TestWorld: GrainCallHandler {
         throw OrchestraError(
             .deadlineExceeded, "The application did not become idle within \(TestWorld.waitTimeout).",
             nextStep: "Look for an agent that never returns, or grains that send commands in an endless loop.")
+    }
+
+    /// Advances the clock to the next timer, and returns whether there is one.
+    func advanceToNextTimer() async throws -> Bool {
+        guard let silo = state.withLock({ $0.silo }), let next = await silo.nextTimer else { return false }
+        try await advance(by: max(next.duration(since: now), .zero))
+        return true
     }
 
     // MARK: Records

@@ -79,6 +79,9 @@ package protocol CleanupWorkflow: Workflow {
     var freesStorage: Bool { get }
 }
 
+/// A built-in workflow that copies data from other workflows, and is deleted when one of them is deleted.
+package protocol DerivedWorkflow: Workflow {}
+
 /// A ``Workflow`` with its Swift type erased.
 package struct WorkflowFunction: Sendable {
     package let name: String
@@ -87,6 +90,8 @@ package struct WorkflowFunction: Sendable {
     let retention: Duration?
     /// Whether the type is a ``CleanupWorkflow``.
     let mayFreeStorage: Bool
+    /// Whether the type is a ``DerivedWorkflow``.
+    let isDerived: Bool
     /// The JSON Schema of the input.
     package let schema: JSONValue
     /// The property that receives a plain string input, if there is one.
@@ -105,6 +110,7 @@ package struct WorkflowFunction: Sendable {
         (name, version, isPublic) = (W.name, W.version, W.isPublic)
         retention = W.retention
         mayFreeStorage = W.self is any CleanupWorkflow.Type
+        isDerived = W.self is any DerivedWorkflow.Type
         let internalProperties = (W.self as? any InternalProperties.Type)?.internalProperties ?? []
         hasInternalProperties = !internalProperties.isEmpty
         schema = JSONSchema.schema(of: W.self).removing(internalProperties)

@@ -12,6 +12,7 @@ struct WorkflowDocument {
     private let snapshot: WorkflowSnapshot
     private let waiting: [String: PendingStep]
     private let pastDecisions: [PastDecision]
+    private let requester: String?
     private var omitted = 0
     /// The included steps, in journal order.
     private var steps: [StepRequest] = []
@@ -21,6 +22,7 @@ struct WorkflowDocument {
     /// Creates a document from a workflow's state and its encoded journal.
     init(_ snapshot: WorkflowSnapshot, _ state: WorkflowState, _ elements: [Bytes]) {
         self.snapshot = snapshot
+        requester = state.requester
         pastDecisions = state.pastDecisions(in: elements)
         waiting = Dictionary(state.execution.pendingSteps.map { ($0.name, $0) }) { first, _ in first }
         var remainingBytes = WorkflowDocument.maximumOutput
@@ -77,17 +79,21 @@ struct WorkflowDocument {
         if let value = end?.value {
             members.append(
                 outputs.contains(step.name)
-                    ? ("output", value.json)
+                    ? ("output", value.withoutPrivateMember.json)
                     : ("outputBytes", .integer(value.text.utf8.count)))
         }
         if let error = end?.failure?.message ?? waiting?.lastFailure { members.append(("error", .string(error))) }
         if let progress = waiting?.progress { members.append(("progress", .string(progress))) }
-        if let waiting, waiting.kind == .workflow {
-            let child = WorkflowGrain.child(of: snapshot.workflowID, step: Int(waiting.number))
+        if let model = end?.work?.model { members.append(("model", .string(model))) }
+        // An agent with tools answers in a child workflow, so its step has no report from a worker.
+        let hasChild = step.kind == .workflow || step.kind == .agent && end?.value != nil && end?.work == nil
+        if waiting?.kind == .workflow || hasChild && end?.isInherited != true {
+            let child = WorkflowGrain.child(of: snapshot.workflowID, step: step.number)
             members.append(("workflowId", .string(child)))
         }
         if let waiting,
-            let request = ApprovalRequest(step, waiting, workflow: snapshot.workflowID, pastDecisions: pastDecisions)
+            let request = ApprovalRequest(
+                step, waiting, workflow: snapshot.workflowID, requester: requester, pastDecisions: pastDecisions)
         {
             members += [("approval", .string(request.id)), ("approvalRequest", request.json)]
         }
@@ -134,7 +140,15 @@ extension WorkflowSnapshot {
 }
 
 extension Payload {
-    var json: JSONValue { isJSON ? (try? JSONValue(parsing: text)) ?? .string(text) : .string(text) }
+    package var json: JSONValue { isJSON ? (try? JSONValue(parsing: text)) ?? .string(text) : .string(text) }
+
+    /// The payload without its first member if that is named `_private`. A model step returns the agent's instructions
+    /// in that member, and the user who talks to the agent must not see them.
+    var withoutPrivateMember: Payload {
+        guard text.utf8.starts(with: #"{"_private":"#.utf8), case .object(let members)? = try? JSONValue(parsing: text)
+        else { return self }
+        return Payload(text: JSONValue.object(Array(members.dropFirst())).jsonText, isJSON: isJSON)
+    }
 }
 
 extension StepCompletion.FunctionCall {

@@ -45,14 +45,20 @@ public struct ApprovalRequest: Codable, Sendable, Hashable {
     public var deadline: Timestamp
     /// The decisions on the same step that were made before the workflow was reset or forked, oldest first.
     public var pastDecisions: [PastDecision]
+    /// The name of the user whose message or workflow led to the request, or `nil` for an anonymous caller.
+    public var requester: String?
+    /// For a tool call, the agent and the tool as `AGENT/TOOL`. The details are then the call's arguments.
+    public var tool: String?
 
     /// Creates the request for a pending step, or returns `nil` if the step is not an approval.
-    init?(_ step: StepRequest, _ waiting: PendingStep, workflow: String, pastDecisions: [PastDecision]) {
+    init?(
+        _ step: StepRequest, _ waiting: PendingStep, workflow: String, requester: String?, pastDecisions: [PastDecision]
+    ) {
         guard step.kind == .approval, let content = ApprovalContent(json: step.input) else { return nil }
         // An inbox has many requests, so each shows only the decisions on the same step.
         self.pastDecisions = pastDecisions.filter { $0.step == step.name }
         (id, workflowID, self.step) = ("\(workflow)/\(waiting.number)", workflow, step.name)
-        (title, details) = (content.title, content.details)
+        (title, details, tool, self.requester) = (content.title, content.details, content.tool, requester)
         approvers = step.approvers(after: Int(waiting.escalations))
         (since, deadline) = (Timestamp(millisecondsSinceEpoch: step.at), waiting.dueAt)
     }
@@ -76,7 +82,8 @@ public struct ApprovalRequest: Codable, Sendable, Hashable {
             ("id", .string(id)), ("workflowId", .string(workflowID)), ("step", .string(step)),
             ("title", .string(title)), ("details", .string(details)), ("approvers", .string(approvers)),
             ("since", .time(since)), ("deadline", .time(deadline)),
-            ("pastDecisions", .array(pastDecisions.map(\.json))),
+            ("pastDecisions", .array(pastDecisions.map(\.json))), ("requester", .string(requester)),
+            ("tool", .string(tool)),
         ])
     }
 }
@@ -96,36 +103,18 @@ package struct GetPendingApprovals: GrainQuery {
 }
 
 extension OrchestraClient {
-    /// Lists workflows without their outputs, newest first.
-    ///
-    /// - Parameters:
-    ///   - name: The workflow name to filter by. The default includes all names.
-    ///   - statuses: The statuses to filter by. The default includes all statuses.
-    ///   - since: The earliest acceptance time to include. The default is no limit.
-    ///   - limit: The maximum number of workflows, 1 to 1,000. The default is 50.
-    ///   - after: The ``WorkflowList/next`` cursor of the previous page. The default returns the first page.
-    ///   - timeout: The timeout. The default is 10 seconds.
-    /// - Returns: One page of workflows.
-    /// - Throws: `OrchestraError` with `invalidArgument` for an invalid limit or cursor.
-    public func workflows(
-        named name: String? = nil, _ statuses: Set<WorkflowSnapshot.Status> = [], since: Timestamp? = nil,
-        limit: Int = 50, after: String? = nil, timeout: Duration = .seconds(10)
-    ) async throws(OrchestraError) -> WorkflowList {
-        let filter = WorkflowFilter(name: name, statuses: statuses, since: since)
-        return try await workflows(matching: filter, limit: limit, after: after, timeout: timeout)
-    }
-
     /// Lists the workflows that match a filter, without their outputs, newest first.
     ///
     /// - Parameters:
-    ///   - filter: The conditions.
+    ///   - filter: The conditions. The default matches every workflow.
     ///   - limit: The maximum number of workflows, 1 to 1,000. The default is 50.
     ///   - after: The ``WorkflowList/next`` cursor of the previous page. The default returns the first page.
     ///   - timeout: The timeout. The default is 10 seconds.
     /// - Returns: One page of workflows.
     /// - Throws: `OrchestraError` with `invalidArgument` for an invalid limit, cursor or search attribute.
     public func workflows(
-        matching filter: WorkflowFilter, limit: Int = 50, after: String? = nil, timeout: Duration = .seconds(10)
+        matching filter: WorkflowFilter = WorkflowFilter(), limit: Int = 50, after: String? = nil,
+        timeout: Duration = .seconds(10)
     ) async throws(OrchestraError) -> WorkflowList {
         var wanted = try filter.search(in: tenant ?? .none, query: GetSummary.name, limit: limit)
         if let listedOwner {

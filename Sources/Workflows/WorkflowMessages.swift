@@ -113,7 +113,7 @@ public struct StartWorkflow: GrainCommand {
     var startAt: Timestamp?
     /// Whether a silo made the input from the workflow's own type. A silo that lacks the type then suspends the
     /// workflow.
-    var isChecked: Bool?
+    package var isChecked: Bool?
     /// For a fork, the inherited results of the steps that are not repeated.
     var known: [StepCompletion]?
     /// Whether the input comes from an earlier workflow, whose type may have had more properties.

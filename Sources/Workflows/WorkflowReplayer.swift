@@ -45,7 +45,8 @@ package struct WorkflowReplayer: Sendable {
         var place: String?
         repeat {
             let list = try await cluster.workflows(
-                named: name, [.running, .suspended], limit: 1_000, after: place, timeout: timeout)
+                matching: WorkflowFilter(name: name, statuses: [.running, .suspended]), limit: 1_000, after: place,
+                timeout: timeout)
             for workflow in list.workflows {
                 report.count += 1
                 guard let problem = try await replay(workflow, timeout) else { continue }

@@ -210,7 +210,8 @@ import Testing
             caller.close()
             try await eventually("the stream slot is released") { try await !isFull() }
             try await eventually("the workflow is cancelled") {
-                try await cluster.client.workflows([.cancelled]).workflows.count == 1
+                try await cluster.client.workflows(matching: WorkflowFilter(statuses: [.cancelled])).workflows.count
+                    == 1
             }
         }
     }

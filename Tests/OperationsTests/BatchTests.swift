@@ -41,6 +41,13 @@ private struct Payout: Workflow {
         }
     }
 
+    @Test func batchMatchesAWorkflowThatStartedAtTheSameVirtualTime() async throws {
+        let order = try await ada.start(Order(customer: "new"))
+        let filter = WorkflowFilter(attributes: ["customer": "new"])
+        #expect(try await boss.startBatch(.cancel(), on: filter).result().applied == 1)
+        #expect(try await order.status().status == .cancelled)
+    }
+
     @Test func listsFilterByAttributeOwnerAndTime() async throws {
         func count(_ filter: WorkflowFilter) async throws -> Int {
             try await boss.workflows(matching: filter).workflows.count

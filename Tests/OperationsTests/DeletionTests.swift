@@ -190,7 +190,7 @@ func failure(of body: () async throws -> Any) async -> OrchestraError.Code? {
         try await cluster.advance(by: .seconds(1))
         #expect(await failure { try await stranger.deleteTenant("acme") } != nil)
         _ = try await cluster.client.deleteTenant("acme").result()
-        #expect(try await boss.workflows(named: Conversation.name).workflows.isEmpty)
+        #expect(try await boss.workflows(matching: WorkflowFilter(name: Conversation.name)).workflows.isEmpty)
         #expect(try await boss.knowledgeCollections().isEmpty)
         #expect(try await memories(of: .user, boss).isEmpty)
         #expect(try await stranger.knowledgeCollections().count == 1)

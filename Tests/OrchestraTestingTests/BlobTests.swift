@@ -71,8 +71,9 @@ import Testing
         #expect(error?.code == .invalidArgument)
         _ = try await schedule.send(StartWorkflow(Schedule.name, Payload(inputs[1])))
         try await cluster.advance(by: .seconds(90))
-        #expect(try await cluster.client.workflows(named: "Secret").workflows.isEmpty)
-        let summary = try #require(try await cluster.client.workflows(named: "summarize").workflows.first)
+        #expect(try await cluster.client.workflows(matching: WorkflowFilter(name: "Secret")).workflows.isEmpty)
+        let summary = try #require(
+            try await cluster.client.workflows(matching: WorkflowFilter(name: "summarize")).workflows.first)
         #expect(try await cluster.client.workflow(Summarize.self, id: summary.workflowID).result().contains("$blob"))
     }
 

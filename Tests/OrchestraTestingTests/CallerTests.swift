@@ -156,7 +156,7 @@ import Testing
         let ada = try cluster.user("ada")
         try await ada.start(Schedule(Child(), cron: "@hourly"))
         try await cluster.advance(by: .hours(1))
-        let started = try #require(try await ada.workflows(named: "Child").workflows.first)
+        let started = try #require(try await ada.workflows(matching: WorkflowFilter(name: "Child")).workflows.first)
         #expect(try await ada.workflow(Child.self, id: started.workflowID).result() == "acme/ada, acme/ada")
     }
 

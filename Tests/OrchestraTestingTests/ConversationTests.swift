@@ -437,9 +437,11 @@ import Testing
         let cluster = try await TestCluster(agents: [Self.desk], model: Self.model)
         _ = try await cluster.client.conversation("empty", with: "desk")
         try await cluster.advance(by: .days(360))
-        #expect(try await cluster.client.workflows([.running]).workflows.map(\.workflowID) == ["empty"])
+        #expect(
+            try await cluster.client.workflows(matching: WorkflowFilter(statuses: [.running])).workflows.map(
+                \.workflowID) == ["empty"])
         try await cluster.advance(by: .days(10))
-        #expect(try await cluster.client.workflows([.running]).workflows.isEmpty)
+        #expect(try await cluster.client.workflows(matching: WorkflowFilter(statuses: [.running])).workflows.isEmpty)
     }
 
     @Test func sendThrowsWhenConversationIsCancelled() async throws {

@@ -154,7 +154,7 @@ import Testing
         try await cluster.advance(by: .milliseconds(61_000 - cluster.now.millisecondsSinceEpoch % 60_000))
         try await cluster.client.start(Schedule(Slow(), cron: "* * * * *", overlap: overlap))
         try await cluster.advance(by: .seconds(600))
-        let all = try await cluster.client.workflows(named: "Slow").workflows
+        let all = try await cluster.client.workflows(matching: WorkflowFilter(name: "Slow")).workflows
         #expect((all.count, all.count { !$0.isFinished }) == (started, running))
     }
 }

@@ -151,12 +151,16 @@ import Testing
         let (ada, yearly) = (try cluster.user("ada"), try Schedule(Waiting(), cron: "@yearly"))
         for number in 0...10 { try await ada.start(yearly, id: "s\(number)") }
         try await cluster.advance(by: .zero)
-        #expect(try await ada.workflows(named: "schedule", [.failed]).workflows.map(\.workflowID) == ["~acme~s10"])
+        #expect(
+            try await ada.workflows(matching: WorkflowFilter(name: "schedule", statuses: [.failed])).workflows.map(
+                \.workflowID) == ["~acme~s10"])
         try await ada.workflow(Schedule.self, id: "s0").cancel()
         try await cluster.advance(by: .zero)
         try await ada.start(yearly, id: "again")
         try await cluster.advance(by: .zero)
-        #expect(try await ada.workflows(named: "schedule", [.running]).workflows.count == 10)
+        #expect(
+            try await ada.workflows(matching: WorkflowFilter(name: "schedule", statuses: [.running])).workflows.count
+                == 10)
     }
 
     @Test func aScheduleCannotStartSchedules() throws {

@@ -34,16 +34,22 @@ import Testing
         let all = try await cluster.client.workflows()
         #expect(all.workflows.map(\.workflowID) == ["later"] + (0..<7).reversed().map { "order-\($0)" })
         #expect(all.next == nil && !all.isIncomplete)
-        let ended = try await cluster.client.workflows(named: "Order", [.completed, .failed])
+        let ended = try await cluster.client.workflows(
+            matching: WorkflowFilter(name: "Order", statuses: [.completed, .failed]))
         #expect(ended.workflows.map(\.status) == [.failed, .completed])
-        #expect(try await cluster.client.workflows([.scheduled]).workflows.map(\.workflowID) == ["later"])
-        #expect(try await cluster.client.workflows(named: "Other").workflows.isEmpty)
+        #expect(
+            try await cluster.client.workflows(matching: WorkflowFilter(statuses: [.scheduled])).workflows.map(
+                \.workflowID) == ["later"])
+        #expect(try await cluster.client.workflows(matching: WorkflowFilter(name: "Other")).workflows.isEmpty)
         let since = try await orders[5].status().acceptedAt
-        #expect(try await cluster.client.workflows([.running], since: since).workflows.count == 2)
+        #expect(
+            try await cluster.client.workflows(matching: WorkflowFilter(statuses: [.running], since: since)).workflows
+                .count == 2)
 
         var (pages, next): ([[String]], String?) = ([], nil)
         repeat {
-            let page = try await cluster.client.workflows([.running], limit: 2, after: next)
+            let page = try await cluster.client.workflows(
+                matching: WorkflowFilter(statuses: [.running]), limit: 2, after: next)
             (pages, next) = (pages + [page.workflows.map(\.workflowID)], page.next)
         } while next != nil
         #expect(pages == [["order-6", "order-5"], ["order-4", "order-1"], ["order-0"]])

@@ -361,15 +361,19 @@ import Testing
         let daily = try Schedule(Report(kind: "daily"), cron: "30 6 * * *", timeZone: "Europe/Berlin")
         let schedule = try await cluster.client.start(daily, id: "reports")
         try await cluster.advance(by: .days(3))
-        #expect(try await cluster.client.workflows(named: "Report", [.completed]).workflows.count == 3)
+        #expect(
+            try await cluster.client.workflows(matching: WorkflowFilter(name: "Report", statuses: [.completed]))
+                .workflows.count == 3)
         // The scheduled workflows stay suspended until a silo registers their type.
         try await cluster.restart()
         try await cluster.advance(by: .days(2))
-        let reports = try await cluster.client.workflows(named: "Report")
+        let reports = try await cluster.client.workflows(matching: WorkflowFilter(name: "Report"))
         #expect(reports.workflows.map(\.status) == [.suspended, .suspended, .completed, .completed, .completed])
         try await cluster.restart(workflows: [Report.self])
         try await cluster.advance(by: .minutes(2))
-        #expect(try await cluster.client.workflows(named: "Report", [.completed]).workflows.count == 5)
+        #expect(
+            try await cluster.client.workflows(matching: WorkflowFilter(name: "Report", statuses: [.completed]))
+                .workflows.count == 5)
         #expect(try await schedule.status().customStatus?.contains("starts Report at") == true)
         try await cluster.client.start(daily, id: "reports")
         try await schedule.cancel()
@@ -379,6 +383,6 @@ import Testing
         }
         #expect(error?.message == "The schedule \"reports\" was cancelled.")
         try await cluster.advance(by: .days(1))
-        #expect(try await cluster.client.workflows(named: "Report").workflows.count == 5)
+        #expect(try await cluster.client.workflows(matching: WorkflowFilter(name: "Report")).workflows.count == 5)
     }
 }

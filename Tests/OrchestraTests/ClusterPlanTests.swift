@@ -53,7 +53,9 @@ import Testing
         #expect(
             application.agents.routes.mapValues(\.pool) == [
                 "summarizer": .default, "orchestra.webhook": .default, "painter": "gpu",
-                "orchestra.batch": .default, "orchestra.knowledge": .default, "orchestra.knowledge-search": .default,
+                "orchestra.batch": .default, "orchestra.evaluation.select": .default,
+                "orchestra.evaluation.judge": .default, "orchestra.knowledge": .default,
+                "orchestra.knowledge-search": .default,
             ])
         let configuration = try ResolvedConfiguration(layers: [], filePath: nil)
         let plan = try ClusterPlan(

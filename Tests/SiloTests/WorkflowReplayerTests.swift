@@ -114,6 +114,8 @@ import Testing
         #expect(try await check([Second.self]).findings.first?.problem.message.contains("version 1") == true)
         #expect(try await check([]).findings.count == 2)
         // The replays did not change the workflows.
-        #expect(try await cluster.client.workflows(named: "Review", [.running]).workflows.count == 2)
+        #expect(
+            try await cluster.client.workflows(matching: WorkflowFilter(name: "Review", statuses: [.running])).workflows
+                .count == 2)
     }
 }

@@ -39,7 +39,7 @@ struct Refund: Tool {
     var order: String
     var cents: Int
 
-    var effect: Effect? { .once("refund", order) }
+    var effect: Effect? { .once("refund", order).costing(.cents(cents)) }
 
     /// Requires approval for refunds of 50.00 or more.
     var approval: ToolApproval? {

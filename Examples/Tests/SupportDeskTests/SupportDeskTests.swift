@@ -43,4 +43,43 @@ import Testing
         _ = try await approved.result()
         #expect(try await account(cluster) == [Receipt(order: "17", cents: 50_00)])
     }
+
+    @Test func refundIsPaidOnceWhicheverProcessCrashes() async throws {
+        let makeCluster = {
+            try await TestCluster(grains: SupportDesk.grains, agents: SupportDesk.agents, model: Self.refunding(990))
+        }
+        let report = try await TestCluster.exploreCrashes(in: makeCluster) { cluster in
+            _ = try await cluster.client.start(Self.question).result()
+            return try await cluster.client.grain(Account.self, key: "17").query(Account.Read()).value
+        }
+        #expect(report.expected == [Receipt(order: "17", cents: 990)])
+        #expect(report.failures.isEmpty)
+    }
+
+    /// A refund tool with a deliberate bug. It claims to be idempotent, but does not pass its key to the account.
+    private struct CarelessRefund: Tool {
+        static let name = "refund"
+        static let description = "Refunds an order."
+        var order: String
+        var cents: Int
+
+        var effect: Effect { .idempotent("refund", order) }
+
+        func run(_ context: ToolContext) async throws -> Receipt {
+            try await context.cluster.grain(Account.self, key: order).send(Account.Pay(cents: cents))
+        }
+    }
+
+    @Test func crashExplorationFindsADoublePayment() async throws {
+        let careless = Agent(
+            "desk", instructions: "Refund.", tools: [.tool(LookUpOrder.self), .tool(CarelessRefund.self)])
+        let makeCluster = {
+            try await TestCluster(grains: SupportDesk.grains, agents: [careless], model: Self.refunding(990))
+        }
+        let failures = try await TestCluster.exploreCrashes(in: makeCluster) { cluster in
+            _ = try await cluster.client.start(Self.question).result()
+            return try await account(cluster)
+        }.failures
+        #expect(try failures.map { try $0.outcome.get().count } == [2])
+    }
 }

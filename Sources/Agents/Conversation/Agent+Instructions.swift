@@ -56,8 +56,9 @@ extension Agent {
     /// ```
     ///
     /// The closure runs on a worker before each model request, so it may query grains. If it throws an error, the
-    /// request is retried. Its text is not journaled. A provider can reuse its prompt cache only while the text stays
-    /// the same. The other parameters are the same as for an agent with fixed instructions.
+    /// request is retried. The transcript stores the text whenever it changes, for users with `workflows:manage`. A
+    /// provider can reuse its prompt cache only while the text stays the same. The other parameters are the same as for
+    /// an agent with fixed instructions.
     public init(
         _ name: String, description: String = "", pool: AgentPool = .default, concurrency: Int? = nil,
         instructions: @escaping @Sendable (AgentContext) async throws -> String, model: String? = nil,
@@ -90,6 +91,24 @@ extension Agent {
 
     /// The names of the agents that are registered with this agent.
     package var helperNames: [String] { helpers.map(\.name) }
+
+    /// The tools that the agent defines itself, without those of MCP servers.
+    package var ownTools: [ToolDefinition] {
+        (runner?.tools ?? []).filter { $0.server == nil && $0.calledAgent == nil && $0.handoffTarget == nil }
+            .map(\.definition)
+    }
+
+    /// Returns the agent with a model that takes the place of the worker's default model. Only workflows can run it.
+    package func asHelper(using model: any ChatCompletion) -> Agent {
+        var agent = self
+        agent.isHelper = true
+        agent.run = { [run] original in
+            var context = original
+            context.kernel.chatCompletion = model
+            return try await run(context)
+        }
+        return agent
+    }
 
     /// The names of the MCP servers whose tools the agent uses.
     package var mcpServers: [String] { runner?.tools.compactMap(\.server?.name) ?? [] }

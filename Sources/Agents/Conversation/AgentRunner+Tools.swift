@@ -34,7 +34,8 @@ extension AgentRunner {
                 approval: call.approval, arguments: call.approval == nil ? nil : call.arguments, executor: executor,
                 isOnce: tool.runsOnce(call) ? true : nil, task: tool.isOnce ? context.taskID : nil,
                 calledAgent: tool.calledAgent,
-                handoffTarget: tool.handoffTarget, reviews: stages(among: [.toolCall, .toolResult]))
+                handoffTarget: tool.handoffTarget, reviews: stages(among: [.toolCall, .toolResult]),
+                effect: tool.reportedEffect(of: call))
         } catch {
             return ModelReply.Plan(problem: error.message)
         }
@@ -43,15 +44,18 @@ extension AgentRunner {
     func call(_ task: ToolTask, _ context: AgentContext) async throws -> ToolReply {
         do {
             let tool = try await allTools(context).named(task.name)
-            let call = try tool.read(task.arguments)
-            // The policy is evaluated here, on the arguments that will run, regardless of the earlier plan.
-            if let required = call.approval {
-                guard let grant = task.grant, grant.tool == task.name, grant.arguments.hasSameBytes(as: task.arguments),
-                    grant.satisfies(required)
-                else {
-                    return .needsApproval(required, arguments: call.arguments, isOnce: tool.runsOnce(call))
-                }
+            var call = try tool.read(task.arguments)
+            func isGranted(_ required: ToolApproval) -> Bool {
+                task.grant.map {
+                    $0.tool == task.name && $0.arguments.hasSameBytes(as: task.arguments) && $0.satisfies(required)
+                } ?? false
             }
+            // The policy is evaluated here, on the arguments that will run, regardless of the earlier plan.
+            if let required = call.approval, !isGranted(required) {
+                return .needsApproval(required, arguments: call.arguments, isOnce: tool.runsOnce(call))
+            }
+            if try await context.isPaused(task.name) { return .paused(task: context.taskID) }
+            if let hook = context.toolHook { call = hook.applied(to: call, of: task.name) }
             func toolContext(_ idempotencyKey: String?) -> ToolContext {
                 ToolContext(
                     conversationID: context.workflowID, idempotencyKey: idempotencyKey, caller: context.caller,
@@ -74,9 +78,13 @@ extension AgentRunner {
             try context.cancellation.preventCancellation()
             let key = effect.key(in: Tenant(owning: context.workflowID))
             let digest = Hexadecimal.text(of: SHA256.hash(data: Array(key.utf8)))
-            let run = EffectRun(
+            var run = EffectRun(
                 call: call, effect: effect, context: toolContext("effect-" + digest),
                 record: try context.cluster.grain(EffectRecord.self, key: digest), conversation: context.conversationID)
+            run.charge = try EffectCharge(
+                for: effect, id: digest + StepRequest.digest(of: call.arguments.utf8),
+                isApproved: effect.approvalBeyondBudget.map(isGranted) ?? false, context)
+            run.pollInterval = context.toolHook?.pollInterval ?? run.pollInterval
             return try await run.result(task.verdict, of: task.run, note: task.note)
         } catch let rejection as ToolError {
             return .text("Error: \(Secrets.shared.redacting(rejection.reason))")
@@ -87,6 +95,15 @@ extension AgentRunner {
 }
 
 extension AgentTool {
+    /// Returns the side effect of a call as evaluations report it. A tool that needs an approval, or that must not be
+    /// repeated, has one even if it names none.
+    func reportedEffect(of call: Call) -> Effect? {
+        guard call.effect != nil || runsOnce(call) else { return nil }
+        let (action, subject) = (call.effect?.action ?? name, call.effect?.subject ?? call.arguments)
+        let effect = Effect.once(action.truncated(toBytes: 200), subject.truncated(toBytes: 500))
+        return call.effect?.amount.map(effect.costing) ?? effect
+    }
+
     /// Returns whether a call must not be repeated when its outcome is unknown.
     fileprivate func runsOnce(_ call: Call) -> Bool {
         if isOnce { return true }

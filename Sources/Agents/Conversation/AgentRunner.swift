@@ -32,6 +32,10 @@ struct AgentRunner: Sendable {
             case .model(let task): return try MessageCoding.text(await requestModel(task, context))
             case .review(let task): return try MessageCoding.text(await review(task, context))
             case .tool(let task): return try MessageCoding.text(await call(task, context))
+            case .rehearse(let rehearsal):
+                // An evaluation has its own budget, and must not use up the budget of real conversations.
+                let context = context.working(for: task.origin, budget: nil)
+                return try MessageCoding.text(await rehearsal.run(by: self, context))
             case .summary(let count, let point, let share, _, _):
                 let conversation = try await context.modelContext(count, reviewsInput: reviewsInput)
                 let requester = ModelRequester(self, limits.within(share), context)
@@ -54,12 +58,18 @@ struct AgentRunner: Sendable {
         return found.isEmpty ? nil : found
     }
 
-    private func systemMessage(for input: String, _ context: AgentContext) async throws -> ChatMessage {
+    /// Returns the system message, and the part of it that is the agent's own instructions.
+    ///
+    /// - Parameter replacement: The text to use in place of the agent's instructions.
+    func prompt(
+        for input: String, replacement: String? = nil, _ context: AgentContext
+    ) async throws -> (message: ChatMessage, instructions: String) {
         var context = context
         context.input = input
-        var sections = [try await instructions(context)]
+        let own = if let replacement { replacement } else { try await instructions(context) }
+        var sections = [own]
         for section in tools.compactMap(\.instructions) { sections.append(try await section(context)) }
-        return .system((sections + [outputSchema?.instruction].compactMap(\.self)).joined(separator: "\n\n"))
+        return (.system((sections + [outputSchema?.instruction].compactMap(\.self)).joined(separator: "\n\n")), own)
     }
 
     /// Answers with a single model request, outside a conversation. `runAgent` uses this for simple agents.
@@ -70,7 +80,7 @@ struct AgentRunner: Sendable {
                 nextStep: "Deploy the same application on the silos and the workers.")
         }
         let request = ChatRequest(
-            messages: [try await systemMessage(for: context.input, context), .user(context.input)], settings: settings,
+            messages: [try await prompt(for: context.input, context).message, .user(context.input)], settings: settings,
             input: context.input)
         let response = try await ModelRequester(self, limits, context).send(request, used: nil)
         if response.finishReason == .length { throw ModelError.cutOff(response) }
@@ -103,8 +113,9 @@ struct AgentRunner: Sendable {
         let conversation = try await context.modelContext(task.count, task.entries, reviewsInput: reviewsInput)
         let requester = ModelRequester(self, limits.within(task.limits), context)
         let (tools, messages) = (try await allTools(context), conversation.messages)
+        let prompt = try await prompt(for: conversation.input, context)
         var request = ChatRequest(
-            messages: [try await systemMessage(for: conversation.input, context)] + messages, settings: settings,
+            messages: [prompt.message] + messages, settings: settings,
             tools: tools.map(\.definition), toolChoice: task.tools, input: messages.last?.content)
         request.tokensRead = conversation.inputTokens(bytesPerToken: 1)
         if let point = requester.earlyCompactionPoint(of: conversation, request) {
@@ -112,6 +123,7 @@ struct AgentRunner: Sendable {
         }
         try await context.kernel.loadAttachments(of: &request)
         let review = try await requester.review(request, approvals: task.approvals ?? [])
+        let startedAt = Timestamp.now
         let outcome: ModelResult.Outcome =
             switch review.verdict {
             case .reject(let reason): .rejected(reason: reason)
@@ -119,7 +131,16 @@ struct AgentRunner: Sendable {
             case .respond(let text): .reply(reply(.assistant(text), nil, tools, requester, conversation))
             case .proceed: try await send(review.subject.request, task.count, tools, requester, conversation)
             }
-        return ModelResult(outcome: outcome, decisions: review.decisions.isEmpty ? nil : review.decisions)
+        var result = ModelResult(outcome: outcome, decisions: review.decisions.isEmpty ? nil : review.decisions)
+        if case .reply = outcome {
+            let setup = ModelCall.Setup(instructions: prompt.instructions, tools: tools)
+            result.call = ModelCall(startedAt: startedAt, setup == conversation.latestSetup ? nil : setup, context)
+            // A user can download a result that is in the blob store, so such a result must not have the instructions.
+            if result.call?.setup != nil, BlobReference.isNeeded(for: try MessageCoding.text(result)) {
+                result.call?.setup = nil
+            }
+        }
+        return result
     }
 
     /// Sends the request, and asks for compaction if the conversation has become too long or cannot be sent.

@@ -21,7 +21,9 @@ public import OrchestraWorkflows
 public struct Conversation: Workflow, InternalProperties {
     /// The name under which every cluster registers this workflow.
     public static let name = "conversation"
-    package static let internalProperties: Set<String> = ["successor", "retry", "timeout", "storedInput", "origin"]
+    package static let internalProperties: Set<String> = [
+        "successor", "retry", "timeout", "storedInput", "origin", "summary",
+    ]
     /// The timeout of each model request and tool call. It includes time during which the server is unavailable.
     private static let stepTimeout = Duration.hours(1)
 
@@ -45,6 +47,8 @@ public struct Conversation: Workflow, InternalProperties {
     var storedInput: String?
     /// The message that the conversation works on, or `nil` if that is its own input.
     var origin: Origin?
+    /// What lists show of the earlier turns.
+    var summary: ConversationOverview?
 
     /// Creates a conversation with an agent.
     ///
@@ -98,13 +102,14 @@ public struct Conversation: Workflow, InternalProperties {
             try await context.continueAsNew(with: self)
         }
         var next = Conversation(with: agent)
+        var turn = ConversationTurn(self, incoming, context)
         do {
-            var turn = ConversationTurn(self, incoming, context)
             _ = try await turn.answer()
             next.successor = turn.conversation.activeAgent == agent ? nil : turn.conversation.activeAgent
         } catch  where error is OrchestraError || error is StepInterrupted {
             next.successor = successor
         }
+        next.summary = turn.summary
         try await context.continueAsNew(with: next)
     }
 
@@ -154,7 +159,7 @@ package struct ToolUse: Workflow {
 /// The built-in grains and workflows that every application needs for conversations.
 package enum ConversationParts {
     package static let grains: [any Grain.Type] = [
-        EffectRecord.self, TokenStream.self, Quota.self,
+        EffectRecord.self, TokenStream.self, Quota.self, PausedTools.self, TaskStatistics.self,
     ]
     package static let workflows: [any Workflow.Type] = [Conversation.self, Consultation.self, ToolUse.self]
     /// The grain type that clients long-poll while they stream a response.

@@ -43,6 +43,10 @@ struct ConversationEntry: Codable, Sendable {
     /// A reference to the message's JSON, if the message is too large for a record. ``message`` is then a note that
     /// names the blob.
     var storedMessage: String?
+    /// For a response of the model, the request that it answers.
+    var call: ModelCall?
+    /// For the result of a tool call, the side effect that the model requested.
+    var effect: Effect?
     /// The member of a team that the entry is about.
     var member: Member?
 

@@ -23,6 +23,8 @@ enum ConversationTask: Codable, Sendable {
     ///   - digest: Identifies the entries, so that a fork with another input does not reuse the summary.
     ///   - origin: The message that the conversation works on.
     case summary(count: Int, point: Int, limits: AgentLimits? = nil, digest: String? = nil, origin: Origin? = nil)
+    /// Answers a recorded message again without running tools. The result is a ``Rehearsal/Result``.
+    case rehearse(Rehearsal)
     /// Returns the ``ModelReply/Plan`` for a call of a public tool.
     case plan(String, arguments: String)
 
@@ -33,6 +35,7 @@ enum ConversationTask: Codable, Sendable {
         case .summary(_, _, _, _, let origin): origin
         case .review(let task): task.origin
         case .plan: nil
+        case .rehearse(let rehearsal): Origin(budgets: rehearsal.budget.map { [$0] })
         }
     }
 }
@@ -58,6 +61,12 @@ struct ModelTask: Codable, Sendable {
 
 /// The result of a ``ModelTask``.
 struct ModelResult: Codable, Sendable {
+    /// The API hides the first member of a step's output if it has the name `_private`.
+    private enum CodingKeys: String, CodingKey {
+        case call = "_private"
+        case outcome, decisions
+    }
+
     enum Outcome: Codable, Sendable {
         case reply(ModelReply)
         /// The agent has input middleware, which must run first.
@@ -73,6 +82,8 @@ struct ModelResult: Codable, Sendable {
         case workflow(WorkflowCall)
     }
 
+    /// The request that a reply answers.
+    var call: ModelCall?
     var outcome: Outcome
     var decisions: [MiddlewareDecision]?
 }
@@ -146,6 +157,8 @@ struct ModelReply: Codable, Sendable {
         var handoffTarget: String?
         /// The stages for which the agent has middleware.
         var reviews: [Middleware.Stage]?
+        /// The call's side effect, which the transcript records for evaluations.
+        var effect: Effect?
         /// The reason why the call is invalid.
         var problem: String?
     }
@@ -171,6 +184,8 @@ enum ToolReply: Codable, Sendable, Hashable {
     case unknown(run: String?)
     /// The worker rejected the call, because these canonical arguments need an approval that the task did not have.
     case needsApproval(ToolApproval, arguments: String, isOnce: Bool)
+    /// An operator has paused the tool. `task` is the id of the task that found it paused.
+    case paused(task: String)
 }
 
 extension ConversationTask {
@@ -178,7 +193,9 @@ extension ConversationTask {
     ///
     /// Only the built-in workflows are trusted to send tasks, because other workflows may forward text from any user.
     init?(_ context: AgentContext) {
-        let isInternal = context.workflow.map { sender in ConversationParts.workflows.contains { $0.name == sender } }
+        let isInternal = context.workflow.map { sender in
+            sender == Rehearsal.workflowName || ConversationParts.workflows.contains { $0.name == sender }
+        }
         guard isInternal == true,
             let task = try? MessageCoding.decode(ConversationTask.self, from: Bytes(context.input.utf8))
         else { return nil }
@@ -190,6 +207,11 @@ extension Agent {
     /// Runs a task. In a conversation, an agent that was created from a closure receives the latest user message as its
     /// input, and its output is the answer.
     func work(_ context: AgentContext) async throws -> String {
+        if runner == nil, case .rehearse? = ConversationTask(context) {
+            throw OrchestraError(
+                .invalidArgument, "\"\(name)\" is not an agent with instructions, so it cannot be evaluated.",
+                nextStep: "For a team, evaluate its members.")
+        }
         guard runner == nil, workflow == nil, !isExecutor, let task = ConversationTask(context) else {
             return try await run(context)
         }

@@ -18,8 +18,6 @@ struct ConversationTurn {
 
     /// The text that a model receives in place of input that it must not see.
     private static let omittedMessage = "(Message omitted.)"
-    /// The result of a tool call that a later message has interrupted.
-    private static let interruptedCall = "Error: The user interrupted this call. It may or may not have taken effect."
 
     /// Whether the active agent's input middleware has seen the caller's messages.
     private enum InputReview {
@@ -32,6 +30,8 @@ struct ConversationTurn {
     private(set) var conversation: Conversation
     /// The tokens that the turn has used, even if it fails.
     private(set) var usage: TokenUsage?
+    /// What lists show of the conversation, including this turn.
+    private(set) var summary: ConversationOverview
     private let messageID: String
     private let context: WorkflowContext
     /// The caller's messages, as the middleware has changed them so far.
@@ -42,6 +42,7 @@ struct ConversationTurn {
 
     init(_ conversation: Conversation, _ incoming: Conversation.IncomingMessage, _ context: WorkflowContext) {
         (self.conversation, messageID, self.context) = (conversation, incoming.id, context)
+        summary = conversation.summary ?? ConversationOverview()
         if conversation.origin == nil, incoming.id != context.id {
             self.conversation.origin = Origin(messageID: incoming.id)
         }
@@ -52,6 +53,14 @@ struct ConversationTurn {
 
     /// Returns the answer, or records the failure in the transcript and throws it.
     mutating func answer() async throws -> ChatMessage {
+        // A caller can send any name, and the first task then reports that the agent does not exist.
+        try? context.setSearchAttribute(conversation.agent, for: ConversationOverview.agentAttribute)
+        summary.begin(with: inputs.last?.content ?? "")
+        try context.setQueryValue(summary, for: ConversationOverview.queryName)
+        defer {
+            summary.usage = summary.usage + usage
+            try? context.setQueryValue(summary, for: ConversationOverview.queryName)
+        }
         do {
             do {
                 return try await converse()
@@ -132,7 +141,7 @@ struct ConversationTurn {
                 return try await run(call)
             case .reply(let reply):
                 (inputReview, approvals) = (.done, [])
-                if let answer = try await handle(reply, round) { return answer }
+                if let answer = try await handle(reply, to: result.call, round) { return answer }
             }
         }
     }
@@ -170,7 +179,7 @@ struct ConversationTurn {
     }
 
     /// Processes a model's response, and returns the answer if the response is final.
-    private mutating func handle(_ reply: ModelReply, _ round: Int) async throws -> ChatMessage? {
+    private mutating func handle(_ reply: ModelReply, to call: ModelCall?, _ round: Int) async throws -> ChatMessage? {
         usage = usage + reply.usage
         var rules = loop ?? ToolLoop(reply.limits)
         let directive: ToolLoop.Directive
@@ -182,6 +191,7 @@ struct ConversationTurn {
         loop = rules
         var entry = ConversationEntry(
             message: reply.message, usage: reply.usage, hidesReasoning: reply.needsOutputReview)
+        entry.call = call
         if let problem = reply.validationError {
             guard round <= reply.limits.maxTurns else {
                 throw OrchestraError(.agentFailed, "The response does not match the output schema: \(problem)")
@@ -204,7 +214,7 @@ struct ConversationTurn {
         } catch let interruption as StepInterrupted {
             // The model must know about these calls, because they may have had effects.
             let results = entry.message.toolCalls.map {
-                ConversationEntry(message: ChatMessage(.tool, ConversationTurn.interruptedCall, toolCallID: $0.id))
+                ConversationEntry(message: ChatMessage(.tool, ToolResultText.interrupted, toolCallID: $0.id))
             }
             try await transcript.append([entry] + results, step: "round \(round)", context)
             throw interruption
@@ -306,7 +316,8 @@ struct ConversationTurn {
                         var run = ToolCallRun(conversation, call, plans[index], name: name, context)
                         var message = ChatMessage(.tool, parts: try await run.result().parts, toolCallID: call.id)
                         message.citations = run.citations
-                        return (index, (.init(message: message, usage: run.usage), run.decisions, run.handoffTarget))
+                        let entry = ConversationEntry(message: message, usage: run.usage, effect: plans[index].effect)
+                        return (index, (entry, run.decisions, run.handoffTarget))
                     }
                 }
             }

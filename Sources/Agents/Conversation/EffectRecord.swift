@@ -180,13 +180,15 @@ struct EffectRun {
     let record: GrainReference<EffectRecord>
     /// The id of the outermost conversation.
     var conversation: String?
+    /// The amount that the effect takes from a budget, if it has one.
+    var charge: EffectCharge?
+    var pollInterval = Duration.milliseconds(500)
     /// The unique id of this run. The task id is not enough, because two workers can have the same task after a
     /// rebalance.
     let runner = UUID().uuidString
 
     /// The number of polls without a renewal after which a waiting run takes over the reservation.
     fileprivate static let pollsBeforeTakeover = 20
-    private static let pollInterval = Duration.milliseconds(500)
     private static let renewalInterval = Duration.seconds(3)
 
     /// An operator's decision about a run whose outcome could not be reconciled.
@@ -212,7 +214,7 @@ struct EffectRun {
             case .begin: return try await self.run()
             case .unclear(let lastStartedRun, let isOld):
                 return try await reconcile(lastStartedRun, mayRepeat: isOld != true)
-            case .underway: try await Task.sleep(for: EffectRun.pollInterval)
+            case .underway: try await Task.sleep(for: pollInterval)
             case .erased:
                 throw ToolError("The \(effect.action) of \(effect.subject) was already done. Its details were deleted.")
             case .doneForAnotherUser:
@@ -256,7 +258,25 @@ struct EffectRun {
         }
     }
 
+    /// Reserves the effect's amount, and returns the approval that is missing if the budget cannot cover it.
+    private func chargeBudget() async throws -> ToolApproval? {
+        guard let charge else { return nil }
+        let isCovered: Bool
+        do {
+            isCovered = try await charge.reserve()
+        } catch {
+            try await settle(.notApplied)
+            throw error
+        }
+        if isCovered { return nil }
+        try await settle(.notApplied)
+        return effect.approvalBeyondBudget
+    }
+
     private func run() async throws -> ToolReply {
+        if let approval = try await chargeBudget() {
+            return .needsApproval(approval, arguments: call.arguments, isOnce: !effect.isIdempotent)
+        }
         let receipt: String
         do {
             receipt = try await hold()
@@ -289,6 +309,7 @@ struct EffectRun {
     private func reconcile(
         _ run: String?, after failure: (any Error)? = nil, mayRepeat: Bool = true
     ) async throws -> ToolReply {
+        if run != runner { charge?.keepForEarlierRun() }
         switch try await outcome() {
         case .applied(let receipt): return try await recordApplied(receipt)
         case .notApplied:
@@ -338,6 +359,8 @@ struct EffectRun {
         }
         let settle = EffectRecord.Settle(
             runner: runner, end: end, notifications: notifications.isEmpty ? nil : notifications)
+        // Settle the budget first, because the next run of this effect has the same reservation id.
+        await charge?.settle(end)
         _ = try await record.send(settle, timeout: .seconds(30))
     }
 }

@@ -91,5 +91,5 @@ extension WorkflowContext {
 
 extension Approval {
     /// The text that explains a rejection to a model or a caller.
-    var rejection: String { "Rejected. \(note ?? "No reason was given.")" }
+    var rejection: String { ToolResultText.rejectionPrefix + (note ?? "No reason was given.") }
 }

@@ -100,6 +100,9 @@ struct ModelContext {
     /// Whether the conversation was compacted since the model's last response.
     var wasJustCompacted: Bool { entries.last?.summarizedCount != nil }
 
+    /// The instructions and tools of the latest model request.
+    var latestSetup: ModelCall.Setup? { entries.last { $0.call?.setup != nil }?.call?.setup }
+
     /// The text of the current turn's user message.
     var input: String { question?.message.content ?? "" }
 

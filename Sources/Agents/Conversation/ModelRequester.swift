@@ -56,10 +56,10 @@ struct ModelRequester {
     ///   - entryIndex: The index that the response will have in the transcript, or `nil` if it is not streamed.
     /// - Throws: If all models fail, the first retriable error, or else the first error.
     func send(
-        _ original: ChatRequest, used: TokenUsage?, streamingAt entryIndex: Int? = nil
+        _ original: ChatRequest, used: TokenUsage?, streamingAt entryIndex: Int? = nil, triesFallbacks: Bool = true
     ) async throws(ModelError) -> ChatResponse {
         var failures: [ModelError] = []
-        for model in [original.settings.model] + runner.fallbacks {
+        for model in [original.settings.model] + (triesFallbacks ? runner.fallbacks : []) {
             var (request, kernel) = (original, context.kernel)
             request.settings.model = model
             request.timeLeft = ContinuousClock.now.duration(to: context.deadline)

@@ -1,6 +1,6 @@
 public import OrchestraCore
 public import OrchestraGrains
-import OrchestraModels
+public import OrchestraModels
 public import OrchestraWorkflows
 
 /// A function that an agent's model can call.
@@ -94,6 +94,12 @@ public struct Effect: Codable, Sendable, Hashable {
     /// Whether the effect is safe to retry. If it is, a run with an unknown outcome is retried without asking an
     /// operator.
     public var isIdempotent = false
+    /// The amount of money that the effect moves, or `nil` if it has none. Evaluations add these amounts up.
+    public private(set) var amount: Money?
+    /// The budget that the amount counts against.
+    private(set) var budget: Budget?
+    /// The approval that a call needs if the budget cannot cover it.
+    private(set) var approvalBeyondBudget: ToolApproval?
 
     /// Returns an effect that is not safe to retry.
     ///
@@ -116,6 +122,33 @@ public struct Effect: Codable, Sendable, Hashable {
         Effect(action: action, subject: subject, isIdempotent: true)
     }
 
+    /// Returns the effect with an amount of money, which evaluations report.
+    ///
+    /// - Parameter amount: The amount that the effect moves.
+    public func costing(_ amount: Money) -> Effect {
+        var effect = self
+        effect.amount = amount
+        return effect
+    }
+
+    /// Returns the effect with an amount that counts against a budget. Calls beyond the budget need an approval.
+    ///
+    /// ```swift
+    /// .once("refund", order).costing(
+    ///     .cents(cents), from: dailyRefunds, beyond: .required(approvers: "finance", timeout: .hours(8)))
+    /// ```
+    ///
+    /// - Parameters:
+    ///   - amount: The amount that the effect moves. A negative amount counts as zero.
+    ///   - budget: The budget. Tools and agents that use the same name share it.
+    ///   - approval: The approval that a call needs if the rest of the budget is less than its amount.
+    public func costing(_ amount: Money, from budget: Budget, beyond approval: ToolApproval) -> Effect {
+        var effect = costing(amount)
+        (effect.budget, effect.approvalBeyondBudget) = (budget, approval)
+        effect.approvalBeyondBudget?.reason = "It exceeds the budget \(budget.name)."
+        return effect
+    }
+
     /// Returns the text that identifies the effect. A subject names the same grain with or without the tenant's prefix,
     /// so both spellings are the same effect.
     func key(in tenant: Tenant) -> String { tenant.key("\(action)/\(tenant.removingPrefixes(from: subject))") }
@@ -132,6 +165,8 @@ public struct ToolApproval: Codable, Sendable, Hashable {
     /// The action to take at the timeout.
     public var onTimeout: Escalation
     var rule: ApprovalRule
+    /// A sentence that tells the approver why the call needs an approval.
+    var reason: String?
 
     /// Requires the approval of a member of a group.
     ///
@@ -165,9 +200,16 @@ struct ApprovalGrant: Codable, Sendable, Hashable {
     /// The policy under which the approval was requested.
     var policy: ToolApproval
 
-    /// Returns whether an approval under ``policy`` also satisfies the policy that the final arguments require.
+    /// The policies under which the same arguments were approved before.
+    var earlier: [ToolApproval]?
+
+    /// Returns whether one of the approvals also satisfies the policy that the final arguments require.
     func satisfies(_ required: ToolApproval) -> Bool {
-        (policy.approvers, policy.rule, policy.onTimeout) == (required.approvers, required.rule, required.onTimeout)
+        ([policy] + (earlier ?? [])).contains {
+            ($0.approvers, $0.rule, $0.onTimeout, $0.reason) == (
+                required.approvers, required.rule, required.onTimeout, required.reason
+            )
+        }
     }
 }
 

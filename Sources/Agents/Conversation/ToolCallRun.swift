@@ -50,7 +50,7 @@ struct ToolCallRun {
             if let replacement = try await reviewCall(before: name) { return replacement }
             if let target = plan.handoffTarget {
                 handoffTarget = target
-                return "The conversation was handed off to you. Continue it."
+                return MessageContent(ToolResultText.handoff)
             }
             let content = if let agent = plan.calledAgent { try await ask(agent) } else { try await runTool() }
             return try await reviewResult(content)
@@ -72,7 +72,7 @@ struct ToolCallRun {
         switch review.verdict {
         case .proceed: return nil
         case .respond(let text): return MessageContent(text)
-        case .reject(let reason): return "Error: The call was not allowed. \(reason)"
+        case .reject(let reason): return MessageContent(ToolResultText.refusal(reason))
         case .needsApproval: return "Error: The call was not approved."
         }
     }
@@ -92,7 +92,7 @@ struct ToolCallRun {
         }
         citations = []
         // The model must not conclude that the call had no effect.
-        return "Error: The call has ended, but its result was withheld. \(reason)"
+        return MessageContent(ToolResultText.withheldPrefix + reason)
     }
 
     /// Calls another agent as a tool. That agent answers in a separate conversation.
@@ -117,13 +117,18 @@ struct ToolCallRun {
                     return "Error: The approvers did not agree on the arguments."
                 }
                 let answer = try await context.requestApproval(
-                    "Allow \(conversation.activeAgent) to call \(task.name)?", details: task.arguments,
+                    "Allow \(conversation.activeAgent) to call \(task.name)?" + (policy.reason.map { " \($0)" } ?? ""),
+                    details: task.arguments,
                     approvers: policy.approvers, timeout: policy.timeout, onTimeout: policy.onTimeout,
                     rule: policy.rule,
-                    authorizes: step, step: "approval of \(step)")
+                    authorizes: step, tool: "\(conversation.activeAgent)/\(task.name)", step: "approval of \(step)")
                 guard answer.isApproved else { return MessageContent(answer.rejection) }
                 task.arguments = answer.edited ?? task.arguments
-                task.grant = ApprovalGrant(tool: task.name, arguments: task.arguments, policy: policy)
+                // A call can need two approvals: its own, and one for exceeding a budget.
+                let earlier = task.grant.flatMap {
+                    $0.arguments.hasSameBytes(as: task.arguments) ? [$0.policy] + ($0.earlier ?? []) : nil
+                }
+                task.grant = ApprovalGrant(tool: task.name, arguments: task.arguments, policy: policy, earlier: earlier)
                 required = nil
                 // An edit must not be a way around the middleware.
                 if answer.edited != nil, let replacement = try await reviewCall(before: "\(step), edited") {
@@ -138,10 +143,14 @@ struct ToolCallRun {
                 return MessageContent(toolResult: text)
             case .needsApproval(let policy, let arguments, let once):
                 (required, task.arguments, isOnce) = (policy, arguments, once || task.id != nil)
+            case .paused(let pausedTask):
+                // Reuse the id of the task that the approval authorized, so that the tool runs at most once.
+                if task.grant != nil { task.id = task.id ?? pausedTask }
+                try await context.waitUntilResumed(task.name, step: "pause of \(step)")
             case .unknown(let run):
                 let answer = try await askForOutcome(step: step)
                 guard !answer.isTimedOut else {
-                    return "Error: The outcome of this call is unknown, and no operator resolved it in time."
+                    return MessageContent(ToolResultText.unknownOutcome)
                 }
                 (task.verdict, task.run, task.note) = (answer.isApproved ? .applied : .notApplied, run, answer.note)
             }

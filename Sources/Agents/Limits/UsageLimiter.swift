@@ -63,7 +63,7 @@ package struct UsageLimiter: ModelRequestLimiter {
     ) async throws(ModelError) -> Permit {
         var (permit, keys): (Permit, Set<String>) = (Permit(price: price), [])
         for budget in budgets {
-            let key = (budget.isPerTenant ? tenant : .none).key("budget/\(budget.name)")
+            let key = budget.key(in: tenant)
             guard keys.insert(key).inserted else { continue }
             let reservation = Quota.Reserve(
                 id: GeneratedRequestID.make(for: .seconds(3_600)), amount: amount.micros, limit: budget.limit.micros,
@@ -158,5 +158,12 @@ extension Kernel {
     package var usageLimiter: UsageLimiter {
         get { limiter as? UsageLimiter ?? UsageLimiter() }
         set { limiter = newValue }
+    }
+
+    /// Returns the kernel with a budget that its model requests count against.
+    package func charging(_ budget: Budget?) -> Kernel {
+        var kernel = self
+        kernel.usageLimiter.budgets += [budget].compactMap(\.self)
+        return kernel
     }
 }

@@ -91,6 +91,7 @@ package final class AgentWorker: Service {
                     let relay = TopicRelay(topic: topic, configuration: configuration, writer: writer, logger: logger)
                     group.addTask { await cancelWhenGracefulShutdown { await relay.run() } }
                 }
+                group.addTask { [configuration] in await execution.statistics.report(to: configuration.cluster) }
                 defer { group.cancelAll() }
                 try await member.run()
             }

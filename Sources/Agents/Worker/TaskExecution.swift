@@ -24,6 +24,9 @@ package struct TaskExecution: Sendable {
     private let deadlines = Deadlines()
     private let blocking: BlockingMonitor?
     private let transcripts = TranscriptCache()
+    let statistics = StatisticsRecorder()
+    /// Lets a test cluster replace or interrupt tool calls.
+    package var toolHook: ToolHook?
     /// The time after which a running task is watched for cancellation. Most activities have finished by then.
     private static let watchDelay = Duration.milliseconds(200)
 
@@ -102,6 +105,13 @@ package struct TaskExecution: Sendable {
             taskID: task.taskId, workflowID: task.workflowId, workflow: task.workflow, input: task.input,
             attempt: Int(task.attempts) + 1, kernel: kernel, deadline: deadline, caller: caller, cluster: cluster)
         (context.servers, context.transcripts, context.agentName) = (servers, transcripts, agent.name)
+        context.toolHook = toolHook
+        var hasFailed = true
+        defer {
+            statistics.record(
+                queuedAt: task.createdAt, startedAt: startedAt, endedAt: now(), hasFailed: hasFailed,
+                usage: context.report.usage)
+        }
         do {
             let output = try await withSpan(
                 "invoke_agent \(agent.name)", context: .traced(by: task.traceParent), ofKind: .consumer
@@ -112,12 +122,14 @@ package struct TaskExecution: Sendable {
                 span.attributes["orchestra.worker"] = worker
                 return try await self.run(agent, context, whileNeeded: task)
             }
+            hasFailed = false
             AgentTelemetry.recordAgent(agent.name, outcome: "succeeded", duration: started.duration(to: .now))
             if loggedAgents.remove(agent.name) {
                 logger.notice("Model is available again", metadata: ["agent": "\(agent.name)"])
             }
             return (result(task, startedAt, output: output, report: context.report), nil)
         } catch {
+            hasFailed = !Task.isCancelled && !(error is TaskNotNeeded)
             guard !Task.isCancelled else { throw TaskAbandoned() }
             if error is TaskNotNeeded {
                 AgentTelemetry.recordAgent(agent.name, outcome: "cancelled", duration: started.duration(to: .now))

@@ -50,7 +50,7 @@ struct FilterOptions: ParsableArguments {
             attributes: try KnowledgeCommand.pairs(attribute, flag: "--attribute"))
     }
 
-    @Sendable private static func time(_ text: String) throws -> Timestamp {
+    @Sendable static func time(_ text: String) throws -> Timestamp {
         guard let time = Timestamp(rfc3339: text) else {
             throw ValidationError("Use a time such as 2027-01-04T08:00:00Z.")
         }

@@ -284,6 +284,7 @@ private let runtimeImage = #"""
     RUN apt-get update \
         && apt-get install -y --no-install-recommends \
             ca-certificates curl libavro23 libcurl4 liblz4-1 libsasl2-2 libsqlite3-0 libssl3 libstdc++6 libzstd1 \
+            libcmark-gfm-extensions0.29.0.gfm.6 \
         && rm -rf /var/lib/apt/lists/* \
         && ldconfig \
         && groupadd --gid 10001 orchestra \

@@ -31,7 +31,7 @@ struct RootCommand: AsyncParsableCommand {
                     name: "Common",
                     subcommands: [
                         UpCommand.self, RunCommand.self, ChatCommand.self, WorkflowCommand.self, CallCommand.self,
-                        KnowledgeCommand.self, KeysCommand.self, DeleteCommand.self,
+                        EvalCommand.self, ToolCommand.self, KnowledgeCommand.self, KeysCommand.self, DeleteCommand.self,
                     ]),
                 CommandGroup(
                     name: "Node",

@@ -10,7 +10,7 @@ import OrchestraWorkflows
 struct WorkflowCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "workflow",
-        abstract: "Inspect, approve, signal, cancel, resume, reset, fork or replay workflows.",
+        abstract: "Inspect, approve, signal, cancel, resume, reset, fork, replay or export workflows.",
         discussion: """
               \(commandName) workflow list --status running,suspended
               \(commandName) workflow approvals
@@ -21,7 +21,7 @@ struct WorkflowCommand: AsyncParsableCommand {
         subcommands: [
             ListWorkflows.self, ListApprovals.self, ShowWorkflow.self, ApproveStep.self, RejectStep.self,
             SignalWorkflow.self, CancelWorkflow.self, ResumeWorkflow.self, ResetWorkflow.self, ForkWorkflow.self,
-            BatchWorkflows.self, ReplayWorkflows.self,
+            BatchWorkflows.self, ReplayWorkflows.self, ExportWorkflow.self,
         ])
 }
 

@@ -105,7 +105,7 @@ struct KnowledgeEndpoint: Sendable {
 
 extension [String: JSONValue] {
     /// Decodes a member. A missing member counts as null.
-    fileprivate func decode<Member: Decodable>(_: Member.Type, _ name: String) throws(Problem) -> Member {
+    func decode<Member: Decodable>(_: Member.Type, _ name: String) throws(Problem) -> Member {
         do {
             return try MessageCoding.decode(Member.self, from: (self[name] ?? .null).jsonBytes[...])
         } catch {

@@ -15,7 +15,7 @@ struct ListEndpoint: Sendable {
             request.uri.query, known: WorkflowFilter.parameterNames + ["limit", "after"])
         let filter = try WorkflowFilter { parameters[$0] }
         let list = try await bodies.admit(context) {
-            try await cluster(for: context).workflows(
+            try await cluster.listing(for: context).workflows(
                 matching: filter,
                 limit: parameters.number("limit", in: 1...1_000, default: 50),
                 after: parameters.cursor,
@@ -32,7 +32,7 @@ struct ListEndpoint: Sendable {
     func queues(_ request: Request, _ context: Routes.Context) async throws -> Response {
         let parameters = try QueryParameters(request.uri.query, known: ["workflow", "limit", "after"])
         let list = try await bodies.admit(context) {
-            try await cluster(for: context).flowControlQueues(
+            try await cluster.listing(for: context).flowControlQueues(
                 of: parameters["workflow"], limit: parameters.number("limit", in: 1...1_000, default: 50),
                 after: parameters.cursor, timeout: limits.callTimeout * 2)
         }
@@ -46,20 +46,13 @@ struct ListEndpoint: Sendable {
         let workflow = context.parameters.get("workflow")?.percentDecoded ?? ""
         let key = context.parameters.get("key")?.percentDecoded ?? ""
         let queue = try await bodies.admit(context) {
-            try await cluster(for: context).flowControlQueue(of: workflow, key: key)
+            try await cluster.listing(for: context).flowControlQueue(of: workflow, key: key)
         }
         guard let queue else { throw Problem(.notFound, "notFound", "No workflow runs or waits under this key.") }
         return .json(.ok, queue.json)
     }
 
-    private func cluster(for context: Routes.Context) -> OrchestraClient {
-        var cluster = cluster
-        cluster.tenant = context.principal.readableTenant
-        if !context.caller.has(.read), !context.caller.has(.manage) { cluster.listedOwner = context.caller.ownerID }
-        return cluster
-    }
-
-    private static func summary(of workflow: WorkflowSnapshot) -> JSONValue {
+    static func summary(of workflow: WorkflowSnapshot) -> JSONValue {
         guard case .object(let members) = workflow.json else { return .null }
         return .object(members.filter { $0.name != "result" })
     }
@@ -72,7 +65,7 @@ struct ListEndpoint: Sendable {
         let groups = context.caller.has(.anyGroup) ? asked : asked?.intersection(own) ?? own
         let limit = try parameters.number("limit", in: 1...1_000, default: 100)
         let list = try await bodies.admit(context) {
-            try await cluster(for: context).pendingApprovals(
+            try await cluster.listing(for: context).pendingApprovals(
                 forGroups: groups, limit: limit, after: parameters.cursor,
                 timeout: limits.callTimeout * 2)
         }
@@ -89,5 +82,15 @@ struct ListEndpoint: Sendable {
 
 extension QueryParameters {
     /// The pagination cursor that the previous page returned.
-    fileprivate var cursor: String? { self["after"].flatMap { $0.isEmpty ? nil : $0 } }
+    var cursor: String? { self["after"].flatMap { $0.isEmpty ? nil : $0 } }
+}
+
+extension OrchestraClient {
+    /// Returns a client whose lists contain only what a request's caller may read.
+    func listing(for context: Routes.Context) -> OrchestraClient {
+        var cluster = self
+        cluster.tenant = context.principal.readableTenant
+        if !context.caller.has(.read), !context.caller.has(.manage) { cluster.listedOwner = context.caller.ownerID }
+        return cluster
+    }
 }

@@ -132,8 +132,10 @@ struct WorkflowAdmission: Sendable {
     func agent(named name: String) throws(OrchestraError) -> Agent {
         guard let agent = agents.first(where: { $0.name == name }) else {
             throw OrchestraError(
-                .notFound, "No agent with instructions is named \"\(name.prefix(100))\".",
-                nextStep: "Use one of: \(agents.map(\.name).joined(separator: ", ")).")
+                .notFound, "No agent that holds conversations is named \"\(name.prefix(100))\".",
+                nextStep: agents.isEmpty
+                    ? "Define an agent, for example in agents/helper.yaml, and restart the cluster."
+                    : "Use one of: \(agents.map(\.name).joined(separator: ", ")).")
         }
         return agent
     }

@@ -1,21 +1,21 @@
 import OrchestraModels
 
 /// The length of a text in characters, words, sentences, lines and reading time.
-public struct TextStatistics: Sendable, Hashable, Codable, FunctionValue {
+package struct TextStatistics: Sendable, Hashable, Codable, FunctionValue {
     /// The number of user-perceived characters. A composed emoji counts as one.
-    public var characters: Int
+    package var characters: Int
     /// The number of words. In scripts without spaces between words, each character counts as a word.
-    public var words: Int
+    package var words: Int
     /// The number of sentences.
-    public var sentences: Int
+    package var sentences: Int
     /// The number of lines. A trailing line break does not add a line.
-    public var lines: Int
+    package var lines: Int
     /// The estimated reading time in seconds, at 238 words per minute (Brysbaert 2019) or, in scripts without spaces,
     /// 500 characters per minute.
-    public var readingSeconds: Int
+    package var readingSeconds: Int
 
     /// Computes the statistics of a text.
-    public init(_ text: String) {
+    package init(_ text: String) {
         let outline = TextOutline(text)
         let bytes = Array(text.utf8)
         var spacedWords = 0
@@ -51,7 +51,7 @@ public struct TextStatistics: Sendable, Hashable, Codable, FunctionValue {
     }
 
     /// A one-line summary, such as `1,234 characters, 210 words, 12 sentences, 8 lines, 1 min to read`.
-    public var summary: String {
+    package var summary: String {
         let parts = [
             TextStatistics.count(characters, "character"), TextStatistics.count(words, "word"),
             TextStatistics.count(sentences, "sentence"), TextStatistics.count(lines, "line"),
@@ -72,7 +72,7 @@ public struct TextStatistics: Sendable, Hashable, Codable, FunctionValue {
 
     /// Returns the `Statistics` plugin. Its function `Describe` returns the one-line summary, and `Count` returns the
     /// numbers.
-    public static func plugin() throws(KernelError) -> KernelPlugin {
+    package static func plugin() throws(KernelError) -> KernelPlugin {
         let input = FunctionParameter("input", "The text to count.")
         return try KernelPlugin(
             "Statistics", description: "Measures the length of a text.",

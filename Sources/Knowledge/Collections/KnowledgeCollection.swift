@@ -85,22 +85,6 @@ extension OrchestraClient {
             .query(KnowledgeCatalog.List()).value
     }
 
-    /// Returns a client for one tenant, which is the client's own or none unless `name` chooses one.
-    package func restricted(to name: String?) throws(OrchestraError) -> OrchestraClient {
-        var client = self
-        client.tenant = tenant ?? Tenant.none
-        guard let name else { return client }
-        guard let named = Tenant(name) else {
-            throw OrchestraError(
-                .invalidArgument, "\"\(name.prefix(100))\" is not a valid tenant name.",
-                nextStep: "Use 1 to 40 of the characters a-z 0-9 -")
-        }
-        guard tenant ?? named == named else {
-            throw OrchestraError(.forbidden, "This client cannot reach the tenant \"\(name)\".")
-        }
-        client.tenant = named
-        return client
-    }
 }
 
 /// A tenant's set of documents that agents can search.

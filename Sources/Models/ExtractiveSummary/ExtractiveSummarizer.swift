@@ -9,18 +9,18 @@
 ///
 /// Unlike SumBasic, it gives more weight to words in headings, to early sentences and to the first sentence of a
 /// paragraph. Very short sentences get less weight. Scripts without spaces between words are scored by character pairs.
-public struct ExtractiveSummarizer: Sendable {
+package struct ExtractiveSummarizer: Sendable {
     /// The maximum number of sentences in a summary.
-    public var maximumSentences: Int
+    package var maximumSentences: Int
     /// The maximum length of a summary, in characters.
-    public var maximumLength: Int
+    package var maximumLength: Int
 
     /// Creates a summarizer. Limits below 1 are raised to 1.
     ///
     /// - Parameters:
     ///   - maximumSentences: The maximum number of sentences. The default is 5.
     ///   - maximumLength: The maximum length in characters. The default is 800.
-    public init(maximumSentences: Int = 5, maximumLength: Int = 800) {
+    package init(maximumSentences: Int = 5, maximumLength: Int = 800) {
         self.maximumSentences = max(maximumSentences, 1)
         self.maximumLength = max(maximumLength, 1)
     }
@@ -29,7 +29,7 @@ public struct ExtractiveSummarizer: Sendable {
     ///
     /// - Parameter text: Plain text or Markdown.
     /// - Returns: The summary. If the text is empty or has no words, the result is a sentence that explains this.
-    public func summarize(_ text: String) -> String {
+    package func summarize(_ text: String) -> String {
         let outline = TextOutline(text)
         guard !outline.sentences.isEmpty else { return "The text is empty: there is nothing to summarize." }
         let candidates = ExtractiveSummarizer.candidates(outline)

@@ -1,4 +1,4 @@
-/// The fallback model that workers use if no language model is configured. It wraps an ``ExtractiveSummarizer``.
+/// The fallback model that workers use if no language model is configured. It wraps an extractive summarizer.
 ///
 /// It ignores instructions and never calls tools. It summarizes the prompt's `input` argument or, if there is none, the
 /// last user message. The `max_tokens` setting limits the summary to four characters per token.

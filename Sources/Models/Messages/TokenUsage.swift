@@ -99,7 +99,7 @@ extension TokenUsage? {
         ]
         for count in counts { sum[keyPath: count] = sum[keyPath: count].addingClamped(right[keyPath: count]) }
         sum.isEstimated = sum.isEstimated || right.isEstimated
-        sum.cost = sum.cost.map { Money(micros: $0.micros + (right.cost?.micros ?? 0)) } ?? right.cost
+        sum.cost = sum.cost.map { $0.adding(right.cost ?? .cents(0)) } ?? right.cost
         return sum
     }
 }

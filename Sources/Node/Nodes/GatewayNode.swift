@@ -47,6 +47,7 @@ extension Node {
         configuration.limits.requestsPerSecond = rate > 0 ? rate : nil
         configuration.spans = context.spans
         configuration.agents = application.agents.filter { !$0.isActivity }
+        configuration.activities = application.agents.filter(\.isActivity)
         configuration.pools = Dictionary(application.agents.filter(\.isActivity).map { ($0.name, $0.pool) }) {
             first, _ in first
         }

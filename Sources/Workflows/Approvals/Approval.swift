@@ -64,6 +64,8 @@ package enum ApprovalRule: String, Codable, Sendable, Hashable {
 package struct ApprovalContent: Codable, Sendable, Hashable {
     package var title: String
     package var details: String
+    /// For a tool call, the agent and the tool as `AGENT/TOOL`.
+    package var tool: String?
 }
 
 extension ApprovalContent {

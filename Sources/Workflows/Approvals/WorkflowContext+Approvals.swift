@@ -54,10 +54,10 @@ extension WorkflowContext {
     package func requestApproval(
         _ question: String, details text: String, approvers group: String, timeout time: Duration,
         onTimeout otherwise: Escalation,
-        rule: ApprovalRule, authorizes action: String?, step: String
+        rule: ApprovalRule, authorizes action: String?, tool: String? = nil, step: String
     ) async throws -> Approval {
         var request = StepRequest(step, .approval, group, timeout: time)
-        request.input = try Payload(ApprovalContent(title: question, details: text)).text
+        request.input = try Payload(ApprovalContent(title: question, details: text, tool: tool)).text
         request.approval = StepRequest.ApprovalOptions(onTimeout: otherwise, rule: rule, authorizes: action)
         // A deployment may reword the question, but it must not change the content that was approved.
         return try await value(StepCommand(request, isSame: { ApprovalContent(json: $0)?.details == text }))

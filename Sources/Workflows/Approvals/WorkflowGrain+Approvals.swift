@@ -22,7 +22,9 @@ extension WorkflowGrain {
             guard elements.indices.contains(Int(waiting.entry)),
                 let entry = try? JournalEntry(json: elements[Int(waiting.entry)])
             else { return nil }
-            return entry.step.flatMap { ApprovalRequest($0, waiting, workflow: key, pastDecisions: past) }
+            return entry.step.flatMap {
+                ApprovalRequest($0, waiting, workflow: key, requester: state.requester, pastDecisions: past)
+            }
         }
     }
 
@@ -157,6 +159,9 @@ extension WorkflowGrain {
 }
 
 extension WorkflowState {
+    /// The name of the user for whom the workflow's steps run now.
+    var requester: String? { (try? Caller(encoded: caller ?? owner))?.user }
+
     /// Returns the decisions that the current run inherited from a reset or a fork.
     ///
     /// - Parameter elements: The encoded journal.

@@ -44,6 +44,18 @@ extension Turn {
     }
 }
 
+extension WorkflowContext {
+    /// Registers this ``DerivedWorkflow`` for deletion when any of the given workflows is deleted.
+    package func depend(on workflows: [String], step: String) async throws {
+        let request = StepRequest(step, .entries, input: StepRequest.digest(of: workflows.flatMap(\.utf8)))
+        _ = try await text(
+            StepCommand(request, isSame: { _ in true }) { turn, _ in
+                for workflow in workflows { try turn.register(asDependentOf: workflow) }
+                return ""
+            })
+    }
+}
+
 /// Deletes workflows.
 ///
 /// A deletion replaces the state with a *tombstone*, which has no user data, and then tells the workflow's children and
@@ -138,7 +150,9 @@ extension WorkflowGrain {
         guard !turn.identity.isDirect else { throw WorkflowGrain.notFound(turn.key) }
         switch erasure.source {
         // Another workflow may have had the child's id, and a child that was reset no longer belongs to its parent.
-        case .workflow(let parent): if state.execution.parent?.hasPrefix("\(parent)/") == true { try delete(&turn) }
+        case .workflow(let source):
+            let isChild = state.execution.parent?.hasPrefix("\(source)/") == true
+            if isChild || turn.workflows.latest(state.workflow)?.isDerived == true { try delete(&turn) }
         case .everything: if isInternal { try delete(&turn) }
         case .user: break
         }

@@ -1,0 +1,48 @@
+import OrchestraCore
+package import OrchestraGrains
+package import OrchestraModels
+package import OrchestraWorkflows
+
+/// What a list shows of a conversation. The conversation keeps it as a query value, so that a list does not have to
+/// read transcripts.
+package struct ConversationOverview: Codable, Sendable {
+    static let queryName = "orchestra.summary"
+    /// The search attribute that has the name of a conversation's agent.
+    package static let agentAttribute = "agent"
+    /// The names of the workflows in which an agent answers a user, and in which it answers a team or another agent.
+    package static let workflowNames = [Conversation.name, Consultation.name]
+
+    /// The first 200 bytes of the first message.
+    package var firstMessage = ""
+    /// The number of messages that the agent has received.
+    package var turns = 0
+    package var usage: TokenUsage?
+
+    mutating func begin(with message: String) {
+        if turns == 0 { firstMessage = message.truncated(toBytes: 200) }
+        turns += 1
+    }
+}
+
+extension OrchestraClient {
+    /// Returns the summaries of conversations in the same order. A conversation without messages has none.
+    package func summaries(of conversations: [WorkflowSnapshot]) async throws -> [ConversationOverview?] {
+        try await withThrowingTaskGroup(of: (Int, ConversationOverview?).self) { group in
+            for (index, conversation) in conversations.enumerated() {
+                group.addTask {
+                    do throws(OrchestraError) {
+                        let handle = try workflow(Conversation.self, id: conversation.workflowID)
+                        return (
+                            index, try await handle.query(ConversationOverview.queryName, as: ConversationOverview.self)
+                        )
+                    } catch {
+                        // The conversation may have been deleted since it was listed.
+                        guard error.code == .notFound else { throw error }
+                        return (index, nil)
+                    }
+                }
+            }
+            return try await group.reduce(into: Array(repeating: nil, count: conversations.count)) { $0[$1.0] = $1.1 }
+        }
+    }
+}

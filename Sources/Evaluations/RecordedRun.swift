@@ -1,0 +1,154 @@
+import Foundation
+package import OrchestraAgents
+public import OrchestraCore
+public import OrchestraGrains
+package import OrchestraModels
+import OrchestraRecords
+package import OrchestraWorkflows
+
+/// Everything that a workflow or a conversation has received from outside, as a fixture that a `TestCluster` replays.
+///
+/// It has the input, the responses of models, the results of tools and activities, the approval decisions and the
+/// signals, including those of child workflows. Create one with `orchestra workflow export`.
+public struct RecordedRun: Codable, Sendable {
+    /// A response of a model. It is identified by the latest user message and the number of responses since then.
+    package struct Response: Codable, Sendable {
+        package var input: String
+        package var round: Int
+        package var message: ChatMessage
+    }
+
+    package struct ActivityResult: Codable, Sendable {
+        package var name: String
+        package var input: String
+        package var output: String?
+        package var error: String?
+    }
+
+    package struct Decision: Codable, Sendable {
+        /// The name of the approval step, or `nil` if the decision is known only from a transcript.
+        package var step: String?
+        package var details: String
+        package var approval: Approval
+    }
+
+    package struct Signal: Codable, Sendable {
+        /// The name of the step that has received the signal.
+        package var step: String
+        package var name: String
+        package var value: Payload
+    }
+
+    /// The name of the workflow.
+    public let workflow: String
+    /// The output of the workflow, or the last answer of the conversation. It is `nil` if there is none.
+    public internal(set) var output: String?
+    /// The error with which the workflow has failed, or `nil` if it has not.
+    public internal(set) var error: String?
+    package let input: Payload
+    /// The messages to a long-running conversation.
+    package var messages: [String] = []
+    package var responses: [Response] = []
+    package var toolCalls: [EvaluationCase.Call] = []
+    package var activities: [ActivityResult] = []
+    package var decisions: [Decision] = []
+    package var signals: [Signal] = []
+}
+
+extension RecordedRun {
+    /// Reads a fixture from a file.
+    ///
+    /// - Parameter path: The path of a file that `orchestra workflow export` has written.
+    /// - Throws: `OrchestraError` with `notFound` if the file cannot be read, or with `invalidArgument` if it is not a
+    ///   fixture.
+    public init(contentsOfFile path: String) throws(OrchestraError) {
+        guard let data = FileManager.default.contents(atPath: path) else {
+            throw OrchestraError(.notFound, "Cannot read the fixture \(path).", nextStep: "Check the path.")
+        }
+        self = try MessageCoding.decode(RecordedRun.self, from: Bytes(data))
+    }
+
+    fileprivate mutating func add(_ history: WorkflowHistory, isRoot: Bool, _ cluster: OrchestraClient)
+        async throws(OrchestraError)
+    {
+        let id = history.snapshot.workflowID
+        let (blobs, transcript) = (cluster.blobs(of: id), try await cluster.recordedTranscript(of: id))
+        let isConversation = ConversationOverview.workflowNames.contains(history.snapshot.workflow)
+        for step in history.steps where step.value != nil || step.failure != nil {
+            let request = step.request
+            var value = step.value
+            if let text = value?.text { value?.text = try await blobs.resolve(text) }
+            let input = try await blobs.resolve(request.input ?? "")
+            switch (request.kind, value) {
+            case (.activity, _):
+                activities.append(
+                    ActivityResult(
+                        name: request.target, input: input, output: value?.text, error: step.failure?.message))
+            case (.agent, let value?) where step.child == nil && !isConversation:
+                responses.append(Response(input: input, round: 0, message: .assistant(value.text)))
+            case (.approval, let value?):
+                decisions.append(
+                    Decision(
+                        step: request.name, details: step.approvalDetails ?? "",
+                        approval: try value.decode(Approval.self)))
+            case (.signal, let value?) where isRoot && request.adoptsCaller != true:
+                signals.append(Signal(step: request.name, name: request.target, value: value))
+            default: break
+            }
+        }
+        add(transcript)
+        if isRoot, isConversation, !history.snapshot.isFinished, history.steps.first?.request.adoptsCaller ?? true {
+            (messages, output) = (transcript.inputs, transcript.lastAnswer)
+            // Only the results of the calls show what the approvers of earlier turns decided.
+            decisions += transcript.toolCalls.filter { $0.effect != nil }.map {
+                let approval = Approval(isApproved: $0.rejectionNote == nil, note: $0.rejectionNote)
+                return Decision(details: $0.arguments.jsonText, approval: approval)
+            }
+        }
+        // A long-running conversation has forgotten the steps of its earlier turns, but its transcript names members.
+        for child in Set(history.steps.compactMap(\.child) + transcript.members.map(\.workflowID)).sorted()
+        where child != id {
+            do throws(OrchestraError) {
+                try await add(cluster.history(of: child), isRoot: false, cluster)
+            } catch {
+                // A step that has failed or is pending may have no child workflow, and a child may have expired.
+                guard error.code == .notFound else { throw error }
+            }
+        }
+    }
+
+    private mutating func add(_ transcript: RecordedTranscript) {
+        for (messages, response) in transcript.responses {
+            let (input, round) = Response.position(after: messages)
+            responses.append(Response(input: input, round: round, message: response))
+        }
+        toolCalls += transcript.toolCalls
+    }
+}
+
+extension RecordedRun.Response {
+    /// Returns the latest user message of a request, and the number of responses that follow it.
+    package static func position(after messages: [ChatMessage]) -> (input: String, round: Int) {
+        let last = messages.lastIndex { $0.role == .user }
+        return (last.map { messages[$0].content } ?? "", messages[(last ?? 0)...].count { $0.role == .assistant })
+    }
+}
+
+extension OrchestraClient {
+    /// Exports a workflow or a conversation, with its child workflows, as a fixture.
+    ///
+    /// - Parameter id: The id of the workflow or conversation.
+    /// - Throws: `OrchestraError` with `notFound` if it does not exist, or with `forbidden` for a user without
+    ///   `workflows:manage`.
+    public func recordedRun(of id: String) async throws(OrchestraError) -> RecordedRun {
+        try require(.manage, to: "export a workflow")
+        let history = try await history(of: id)
+        let (snapshot, blobs) = (history.snapshot, blobs(of: history.snapshot.workflowID))
+        var run = RecordedRun(
+            workflow: snapshot.workflow, error: snapshot.status == .failed ? snapshot.error : nil,
+            input: Payload(text: try await blobs.resolve(history.input.text), isJSON: history.input.isJSON))
+        if let output = snapshot.output { run.output = try await blobs.resolve(output) }
+        try await run.add(history, isRoot: true, self)
+        return run
+    }
+}

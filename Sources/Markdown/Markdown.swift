@@ -1,0 +1,90 @@
+import OrchestraCCMark
+package import OrchestraCore
+
+/// Parses GitHub Flavored Markdown with cmark-gfm into a tree that a client can show without interpreting markup.
+///
+/// A node is a string, or an object with `tag`, `children` and a few attributes. The tags are a fixed set of HTML
+/// element names. Raw HTML becomes text, an image becomes a link, and a link must use `http`, `https` or `mailto`.
+package enum Markdown {
+    /// The size above which a text is not parsed, in bytes. The parser needs quadratic time for some inputs.
+    package static let maximumBytes = 32 << 10
+    private static let maximumDepth = 20
+    /// The parser fills short table rows with cells, so a small text could otherwise create millions of nodes.
+    private static let maximumTableCells = 50_000
+
+    /// Many links can refer to one definition, so a small text could otherwise repeat a long URL thousands of times.
+    private static let maximumURLBytes = 64 << 10
+
+    private static let tags = [
+        "paragraph": "p", "block_quote": "blockquote", "item": "li", "thematic_break": "hr", "linebreak": "br",
+        "emph": "em", "strong": "strong", "strikethrough": "del", "table": "table", "table_header": "tr",
+        "table_row": "tr",
+    ]
+
+    /// Registers the extensions once, because the library's function for that is not thread-safe.
+    private static let registration: Void = cmark_gfm_core_extensions_ensure_registered()
+
+    /// Returns the nodes of a text. A text above ``maximumBytes`` is returned as a single string.
+    package static func parse(_ text: String) -> JSONValue {
+        guard text.utf8.count <= maximumBytes else { return [.string(text)] }
+        _ = registration
+        let parser = cmark_parser_new(CMARK_OPT_DEFAULT)
+        defer { cmark_parser_free(parser) }
+        let lines = text.utf8.split { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") }
+        let columns = lines.map { $0.count { $0 == UInt8(ascii: "|") } }.max() ?? 0
+        for name in ["strikethrough"] + (lines.count * columns <= maximumTableCells ? ["table"] : []) {
+            cmark_parser_attach_syntax_extension(parser, cmark_find_syntax_extension(name))
+        }
+        cmark_parser_feed(parser, text, text.utf8.count)
+        guard let document = cmark_parser_finish(parser) else { return [.string(text)] }
+        defer { cmark_node_free(document) }
+        var urlBytes = 0
+        return children(of: document, depth: 0, &urlBytes) ?? [.string(text)]
+    }
+
+    /// Returns `nil` if the nodes are nested too deeply, or if their URLs are too long.
+    private static func children(of parent: OpaquePointer, depth: Int, _ urlBytes: inout Int) -> JSONValue? {
+        guard depth <= maximumDepth else { return nil }
+        var (nodes, next): ([JSONValue], _) = ([], cmark_node_first_child(parent))
+        while let node = next {
+            urlBytes += cmark_node_get_url(node).map { String(cString: $0).utf8.count } ?? 0
+            guard urlBytes <= maximumURLBytes, let inner = children(of: node, depth: depth + 1, &urlBytes) else {
+                return nil
+            }
+            nodes.append(convert(node, inner))
+            next = cmark_node_next(node)
+        }
+        return .array(nodes)
+    }
+
+    private static func convert(_ node: OpaquePointer, _ children: JSONValue) -> JSONValue {
+        func text(_ pointer: UnsafePointer<CChar>?) -> String { pointer.map { String(cString: $0) } ?? "" }
+        func element(_ tag: String, _ content: JSONValue? = nil, _ attributes: [JSONValue.Member] = []) -> JSONValue {
+            .object([("tag", .string(tag)), ("children", content ?? children)] + attributes)
+        }
+        let (type, literal) = (
+            text(cmark_node_get_type_string(node)), JSONValue.string(text(cmark_node_get_literal(node)))
+        )
+        switch type {
+        case "softbreak": return "\n"
+        case "heading": return element("h\(cmark_node_get_heading_level(node))")
+        case "code": return element("code", [literal])
+        case "code_block": return element("pre", [literal])
+        case "html_block": return element("p", [literal])
+        case "list" where cmark_node_get_list_type(node) == CMARK_ORDERED_LIST:
+            return element("ol", nil, [("start", .integer(Int(cmark_node_get_list_start(node))))])
+        case "list": return element("ul")
+        case "table_cell":
+            return element(text(cmark_node_get_type_string(cmark_node_parent(node))) == "table_header" ? "th" : "td")
+        case "link", "image":
+            let url = text(cmark_node_get_url(node))
+            let label: JSONValue = type == "image" ? .array(["Image: "] + (children.arrayValue ?? [])) : children
+            guard ["http://", "https://", "mailto:"].contains(where: url.lowercased().hasPrefix)
+            else {
+                return element("span", label)
+            }
+            return element("a", label == [] ? [.string(url)] : label, [("href", .string(url))])
+        default: return tags[type].map { element($0) } ?? literal
+        }
+    }
+}

@@ -1,0 +1,125 @@
+import OrchestraAgents
+import OrchestraEventLog
+import OrchestraRecords
+import OrchestraSilo
+import Synchronization
+
+/// The changes that a test cluster makes to an ordinary run: recorded tool results, and one simulated crash.
+final class Interference: Sendable {
+    /// The kinds of boundary at which a process can crash. Each kind is counted separately, because concurrent work
+    /// does not reach them in a fixed order.
+    enum Boundary: CaseIterable {
+        case beforeCommit, afterCommit, beforeTool, afterTool, afterTask
+    }
+
+    private struct State {
+        var counts: [Boundary: Int] = [:]
+        var target: (boundary: Boundary, number: Int)?
+        var crash: String?
+        var recordedTools: Recording<EvaluationCase.Call>?
+        var isCounting = false
+    }
+
+    private let state = Mutex(State())
+
+    /// The number of boundaries of each kind since ``plan(crashAt:)``.
+    var counts: [Boundary: Int] { state.withLock { $0.counts } }
+    /// A description of the crash, once it has happened.
+    var crash: String? { state.withLock { $0.crash } }
+
+    /// Starts to count boundaries, and crashes at the given one.
+    func plan(crashAt target: (boundary: Boundary, number: Int)?) {
+        state.withLock { ($0.counts, $0.target, $0.isCounting) = ([:], target, true) }
+    }
+
+    /// Answers tool calls from a recording instead of running the tools.
+    func answerTools(from calls: [EvaluationCase.Call]) { state.withLock { $0.recordedTools = Recording(calls) } }
+
+    /// Counts a boundary, and returns whether the crash happens there.
+    private func crashes(at boundary: Boundary, _ describe: (_ number: Int) -> String) -> Bool {
+        state.withLock { state in
+            state.counts[boundary, default: 0] += 1
+            guard let target = state.target, target == (boundary, state.counts[boundary, default: 0]) else {
+                return false
+            }
+            state.crash = describe(target.number)
+            return true
+        }
+    }
+
+    /// Returns the fault of a commit. A fenced silo discards its memory and restores its partition from the changelog.
+    func fault(of batch: TransactionBatch) -> MemoryLog.Fault? {
+        guard batch.records.contains(where: { $0.topic == Topics.state }) else { return nil }
+        if crashes(at: .beforeCommit, { "The silo crashes before commit \($0)." }) { return .fence }
+        return crashes(at: .afterCommit, { "The silo crashes after commit \($0)." }) ? .commitThenFence : nil
+    }
+
+    /// Runs a task. If its worker crashes, the task runs again, as it would on another worker.
+    func run(_ task: AgentTask, _ original: TaskExecution) async throws -> AgentResult {
+        guard state.withLock({ $0.isCounting || $0.recordedTools != nil }) else {
+            return try await original.run(task).0
+        }
+        let crashed = AsyncStream.makeStream(of: Void.self)
+        let result = try await withThrowingTaskGroup(of: AgentResult?.self) { group in
+            defer { group.cancelAll() }
+            group.addTask {
+                var execution = original
+                execution.toolHook = ToolHook { tool, arguments, run in
+                    func crash(at boundary: Boundary, _ when: String) async throws {
+                        guard self.crashes(at: boundary, { _ in "The worker crashes \(when) \(tool) \(arguments)." })
+                        else {
+                            return
+                        }
+                        crashed.continuation.yield()
+                        // The task does nothing more until it is cancelled.
+                        try await Task.sleep(for: .days(1))
+                    }
+                    try await crash(at: .beforeTool, "just before it runs")
+                    let result = try await self.call(tool, arguments, run)
+                    try await crash(at: .afterTool, "just after it has run")
+                    return result
+                }
+                return try await execution.run(task).0
+            }
+            group.addTask {
+                for await _ in crashed.stream { break }
+                return nil
+            }
+            return try await group.next() ?? nil
+        }
+        let lost = { (number: Int) in "The worker crashes before it sends the result of task \(number) (\(task.agent))."
+        }
+        if let result, !crashes(at: .afterTask, lost) { return result }
+        var execution = original
+        // The crashed run is known to be dead, so the new run need not wait for seconds to find that out.
+        execution.toolHook = ToolHook(pollInterval: .milliseconds(1)) { try await self.call($0, $1, $2) }
+        return try await execution.run(task).0
+    }
+
+    private func call(_ tool: String, _ arguments: String, _ run: () async throws -> String) async throws -> String {
+        guard let recording = state.withLock({ $0.recordedTools }) else { return try await run() }
+        let call = EvaluationCase.Call(ToolCall(id: "", name: tool, arguments: arguments))
+        // An approver or a middleware may have changed the arguments that the transcript shows.
+        guard let recorded = recording.next(where: call.matches) ?? recording.next(where: { $0.name == tool }) else {
+            throw ToolError("The recording has no call of \(tool).")
+        }
+        if let message = recorded.errorMessage { throw ToolError(message) }
+        return recorded.result ?? ""
+    }
+}
+
+/// Recorded values, each of which answers one request.
+final class Recording<Element: Sendable>: Sendable {
+    private let elements: [Element]
+    private let used = Mutex<Set<Int>>([])
+
+    init(_ elements: [Element]) { self.elements = elements }
+
+    /// Returns the first match that has not been used. If all have been used, it returns the last one again.
+    func next(where isMatch: (Element) -> Bool) -> Element? {
+        let matches = elements.indices.filter { isMatch(elements[$0]) }
+        return (used.withLock { used in matches.first { used.insert($0).inserted } } ?? matches.last).map {
+            elements[$0]
+        }
+    }
+}
