@@ -1,5 +1,8 @@
 import Orchestra
 
-/// The `orchestra` executable, which contains only the built-in grains, workflows and agents.
+/// The `orchestra` executable, which contains the built-in grains, workflows and agents, and a sample.
 @main
-struct OrchestraCommand: OrchestraApplication {}
+struct OrchestraCommand: OrchestraApplication {
+    static let workflows: [any Workflow.Type] = [Sample.self]
+    static let agents = Sample.agents
+}

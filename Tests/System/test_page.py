@@ -1,4 +1,4 @@
-"""Tests the web UI in a real browser by clicking through every view of a running cluster.
+"""Tests the web UI in a real browser. `test_page_views.py` clicks through every view on every screen.
 
 Set SCREENSHOTS=FOLDER to save a screenshot of each view.
 """
@@ -10,21 +10,23 @@ import time
 import unittest
 
 import scripted_model
-from axe_playwright_python.sync_playwright import Axe
 from confluent_kafka import Producer
 from playwright.sync_api import expect, sync_playwright
 from running import Cluster
 from shared_kafka import client_settings
 
 CHROMIUM = "/usr/bin/chromium-headless-shell"
-VIEWS = ["", "workflows", "agents", "inbox", "dead-letters"]
 
 
-class PageTests(unittest.TestCase):
+class PageTestCase(unittest.TestCase):
+    @classmethod
+    def start_cluster(cls):
+        os.environ.update(OPENAI_BASE_URL=scripted_model.serve() + "/v1", OPENAI_API_KEY="none")
+        return Cluster()
+
     @classmethod
     def setUpClass(cls):
-        os.environ.update(OPENAI_BASE_URL=scripted_model.serve() + "/v1", OPENAI_API_KEY="none")
-        cls.cluster = Cluster()
+        cls.cluster = cls.start_cluster()
         cls.gateway = cls.cluster.gateway
         cls.playwright = sync_playwright().start()
         cls.browser = cls.playwright.chromium.launch(executable_path=CHROMIUM, args=["--no-sandbox"])
@@ -46,11 +48,16 @@ class PageTests(unittest.TestCase):
     def open(self, width=1280, scheme="light"):
         context = self.browser.new_context(viewport={"width": width, "height": 900}, color_scheme=scheme)
         page = context.new_page()
-        page.on("console", lambda entry: self.problems.append(entry.text) if entry.type == "error" else None)
+        page.on("console", self.check_console)
         page.on("pageerror", lambda error: self.problems.append(str(error)))
         page.on("request", self.check_host)
         page.goto(self.gateway)
         return page
+
+    def check_console(self, entry):
+        # The browser logs each response with 503 or 504, which a gateway sends during a failover. The views retry them.
+        if entry.type == "error" and not re.search("responded with a status of 50[34]", entry.text):
+            self.problems.append(entry.text)
 
     def check_host(self, request):
         if not request.url.startswith((self.gateway, "data:")):
@@ -63,10 +70,11 @@ class PageTests(unittest.TestCase):
 
     def picture(self, page, name):
         if folder := os.environ.get("SCREENSHOTS"):
+            page.evaluate("scrollTo(0, 0)")
             page.screenshot(path=pathlib.Path(folder) / f"{name}.png", full_page=True)
 
-    # User interactions
 
+class PageTests(PageTestCase):
     def test_a_workflow_is_started_approved_forked_and_cancelled(self):
         page = self.show("workflows")
         page.get_by_role("button", name="Start").click()
@@ -150,36 +158,12 @@ class PageTests(unittest.TestCase):
         expect(page.get_by_text("word149")).to_have_count(0)
 
     def test_keyboard_shortcuts_open_every_view(self):
-        for key, title in enumerate(["Cluster", "Workflows", "Agents", "Inbox", "Dead letters"], 1):
+        titles = "Overview Conversations Workflows Inbox Agents Evaluations Memory Knowledge Cluster".split()
+        for key, title in enumerate(titles, 1):
             self.page.keyboard.press(str(key))
             expect(self.page.get_by_role("heading", level=1)).to_have_text(title)
         self.page.keyboard.press("?")
         expect(self.page.get_by_role("dialog")).to_contain_text("next row")
-
-    # Appearance
-
-    def test_every_view_on_every_screen(self):
-        self.cluster.post("/v1/workflows", {"workflow": "Article", "input": {"topic": "x"}, "id": "seen-by-axe"})
-        producer = Producer(client_settings(self.cluster.places["kafka"]))
-        producer.produce(f"{self.cluster.prefix}workflow-start-events", b"this is no record", b"another key")
-        producer.flush()
-        axe = Axe()
-        for scheme in ["light", "dark"]:
-            for width in [1280, 360]:
-                page = self.open(width, scheme)
-                for view in [*VIEWS, "workflows/seen-by-axe"]:
-                    with self.subTest(view=view, scheme=scheme, width=width):
-                        self.show(view, page)
-                        expect(page.locator("#connection")).to_have_text("● live", timeout=10_000)
-                        page.wait_for_timeout(700)
-                        # Axe requires a heading, which a workflow's view has only after it has loaded.
-                        expect(page.get_by_role("heading", level=1)).to_be_visible()
-                        self.picture(page, f"{view.replace('/', '-') or 'cluster'}-{scheme}-{width}")
-                        sideways = page.evaluate("document.documentElement.scrollWidth - innerWidth")
-                        self.assertLessEqual(sideways, 0, "The view scrolls horizontally.")
-                        found = axe.run(page)
-                        self.assertEqual(found.violations_count, 0, found.generate_report())
-                page.context.close()
 
     def test_download_size_is_under_100_kb(self):
         sizes = {}
@@ -194,7 +178,7 @@ class PageTests(unittest.TestCase):
     # The name makes this test run last, because it briefly kills a silo.
 
     def test_zz_a_killed_silo_is_seen_within_four_seconds(self):
-        page = self.show("")
+        page = self.show("cluster")
         expect(page.get_by_text("silo-2")).not_to_have_count(0, timeout=10_000)
         page.get_by_role("button", name="Kill silo-2").click()
         start = time.monotonic()

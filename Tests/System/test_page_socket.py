@@ -290,7 +290,7 @@ class PageSocketTests(unittest.TestCase):
         self.assertEqual(self.session()["inbox"]["unread"], 0)
 
     def test_subscriptions_are_added_and_deleted(self):
-        page = self.open("inbox")
+        page = self.open("subscriptions")
         page.get_by_label("Topics").fill("approval.misspelled")
         page.keyboard.press("Enter")
         expect(page.locator("#alert")).to_contain_text("approval.misspelled")
@@ -319,7 +319,7 @@ class PageSocketTests(unittest.TestCase):
             page.route("**/v1/me", lambda route: route.fulfill(json=session))
             page.route("**/v1/me/identities/discord%3A42", unlink)
 
-        page = self.open("inbox", prepare=prepare)
+        page = self.open("subscriptions", prepare=prepare)
         with page.expect_response("**/link-codes") as response:
             page.get_by_role("button", name="Create link code").click()
         expect(page.get_by_role("dialog")).to_contain_text(response.value.json()["code"])
@@ -339,12 +339,15 @@ class PageSocketTests(unittest.TestCase):
             page = self.open("inbox", width=width, scheme=scheme)
             expect(page.get_by_text("2 unread")).to_be_visible()
             self.check_appearance(page, f"full-inbox-{width}")
+            page.get_by_role("link", name="Subscriptions").click()
+            expect(page.get_by_role("list", name="Subscriptions")).to_contain_text("longlong")
+            self.check_appearance(page, f"full-subscriptions-{width}")
 
     # The connection
 
     def test_the_key_is_requested_at_the_start_and_after_it_is_revoked(self):
         # Without polling, only the WebSocket's close code can reveal that the key was revoked.
-        page = self.open("inbox", key="", prepare=lambda page: page.add_init_script(NO_POLLING))
+        page = self.open("subscriptions", key="", prepare=lambda page: page.add_init_script(NO_POLLING))
         other = self.new_user()
         other.send("POST", "/v1/me/subscriptions", {"topics": ["other.topic"]})
         page.get_by_role("textbox", name="API key").fill(self.user.key)

@@ -14,10 +14,14 @@ struct StartupBanner {
     private let body: JSONValue
     /// The name of a conversational agent, if the application has one.
     private let agent: String?
+    private let hasSample: Bool
+    /// The name of the sample workflow of the `orchestra` executable.
+    private static let sampleName = "orchestra-sample"
 
     init(_ application: Orchestra) {
         agent = application.agents.first(where: \.holdsConversations)?.name
-        guard let workflow = application.ownWorkflows.first else {
+        hasSample = application.ownWorkflows.contains { $0.name == StartupBanner.sampleName }
+        guard let workflow = application.ownWorkflows.first(where: { $0.name != StartupBanner.sampleName }) else {
             let text = "Kafka is a log. Grains are actors. Agents do the work."
             title = "Summarize a text:"
             arguments = FileManager.default.fileExists(atPath: "README.md") ? "--file README.md" : text.shellQuoted
@@ -43,6 +47,9 @@ struct StartupBanner {
             "    -d \(body.jsonText.shellQuoted)",
             "  curl -s '\(gateway)/v1/workflows/WORKFLOW_ID?wait=30s'",
         ]
+        if hasSample {
+            lines += ["", "To see a team of agents at work, open \(gateway) and choose \"Run the sample\"."]
+        }
         if let agent { lines += ["", "Chat with an agent:", "", "  \(program) chat\(directory) \(agent.shellQuoted)"] }
         return lines
     }

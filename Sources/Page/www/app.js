@@ -1,16 +1,23 @@
 // Routing between views, the connection state, and keyboard shortcuts.
-import {dialog, follow, h, show} from './base.js';
+import {dialog, failure, follow, h, show} from './base.js';
 import {watchConnection} from './socket.js';
-import * as cluster from './cluster.js';
-import * as workflows from './workflows.js';
-import * as work from './work.js';
+import {countInbox} from './inbox.js';
 
+/// The views in the order of the navigation. `open` and `openOne` name a module and its function, for the list and for
+/// one item. A module is downloaded when it is first needed.
 const views = [
-  {path: '', title: 'Cluster', open: cluster.open},
-  {path: 'workflows', title: 'Workflows', open: workflows.open},
-  {path: 'agents', title: 'Agents', open: work.agents},
-  {path: 'inbox', title: 'Inbox', open: work.inbox},
-  {path: 'dead-letters', title: 'Dead letters', open: work.deadLetters},
+  {path: '', title: 'Overview', open: 'overview.open', icon: 'M2 14V8M6 14V3M10 14V6M14 14V10'},
+  {path: 'conversations', title: 'Conversations', open: 'conversations.open', icon: 'M2 3h12v8H7l-3 3v-3H2z'},
+  {path: 'workflows', title: 'Workflows', open: 'workflows.open', openOne: 'inspector.open', icon: 'M2 3.5h6M5 8h7M9 12.5h5'},
+  {path: 'inbox', title: 'Inbox', open: 'inbox.open', icon: 'M2 9l2-6h8l2 6v4H2zM2 9h3.5l1 2h3l1-2H14'},
+  {group: 'Build', path: 'agents', title: 'Agents', open: 'agents.open', icon: 'M3 5h10v8H3zM8 5V2M6 8.5v1M10 8.5v1'},
+  {path: 'evaluations', title: 'Evaluations', open: 'evaluations.open', openOne: 'evaluations.openOne', icon: 'M6 2h4M7 2v4l-4 8h10L9 6V2'},
+  {path: 'memory', title: 'Memory', open: 'memory.open', icon: 'M4 2h8v12l-4-3-4 3z'},
+  {path: 'knowledge', title: 'Knowledge', open: 'knowledge.open', icon: 'M8 4v10M8 4L2 2.5v10L8 14l6-1.5v-10z'},
+  {group: 'Operate', path: 'cluster', title: 'Cluster', open: 'cluster.open', icon: 'M2 2.5h12v4H2zM2 9.5h12v4H2zM4.5 4.5h.1M4.5 11.5h.1'},
+  {path: 'schedules', title: 'Schedules', open: 'schedules.open', icon: 'M2 3.5h12V14H2zM2 7h12M5 2v3M11 2v3'},
+  {path: 'subscriptions', title: 'Subscriptions', open: 'session.open', icon: 'M2.5 12L4 10V6a4 4 0 0 1 8 0v4l1.5 2zM7 14.5h2'},
+  {path: 'dead-letters', title: 'Dead letters', open: 'cluster.openDeadLetters', icon: 'M8 2l6.5 12h-13zM8 6.5v3M8 11.8v.1'},
 ];
 const main = document.getElementById('main');
 const connection = document.getElementById('connection');
@@ -29,22 +36,28 @@ function place() {
 }
 
 /// Opens the view for the current URL. A hidden tab sends no requests.
-function open() {
+async function open() {
   life.abort();
-  life = new AbortController();
+  const {signal} = life = new AbortController();
   const here = place();
   const view = views.find(view => view.path === here.name) ?? views[0];
   document.title = `${here.id ?? view.title} · Orchestra`;
-  show(document.getElementById('nav'), views.map(other => h('a', {
-    href: `#/${other.path}`, 'aria-current': other === view ? 'page' : undefined, 'data-key': other.path || 'cluster',
-  }, other.title, other.path === 'inbox' && h('span', {id: 'inbox-count'}))));
+  const nav = document.getElementById('nav');
+  show(nav, views.map(other => [other.group && h('span', {class: 'group'}, other.group), h('a', {
+    href: `#/${other.path}`, 'aria-current': other === view ? 'page' : undefined, 'data-key': other.path || 'overview',
+  }, h('svg', {viewBox: '0 0 16 16', 'aria-hidden': 'true'}, h('path', {d: other.icon})), other.title, other.path === 'inbox' && h('span', {id: 'inbox-count'}))]));
+  nav.scrollLeft = nav.querySelector('[aria-current]').offsetLeft - nav.clientWidth / 3;
   if (document.hidden) return;
-  const page = view.path === 'workflows' && here.id ? workflows.openOne : view.open;
+  const [module, name] = (here.id && view.openOne || view.open).split('.');
+  const page = await import(`./${module}.js`).then(exports => exports[name], () => () => {
+    show(main, h('h1', {}, view.title), failure(new Error('This view could not be downloaded. Reload the page.')));
+  });
+  if (signal.aborted) return;
   // A view that returns `onEvent` receives the cluster's Server-Sent Events. The other views use the WebSocket.
-  const {onEvent} = page(main, {...here, signal: life.signal}) ?? {};
-  if (onEvent) follow('/v1/events', onEvent, showConnectionState, life.signal);
-  else watchConnection(showConnectionState, life.signal);
-  work.countInbox(document.getElementById('inbox-count'), life.signal);
+  const {onEvent} = page(main, {...here, signal}) ?? {};
+  if (onEvent) follow('/v1/events', onEvent, showConnectionState, signal);
+  else watchConnection(showConnectionState, signal);
+  countInbox(document.getElementById('inbox-count'), signal);
 }
 
 function showConnectionState(state, error) {
@@ -53,7 +66,7 @@ function showConnectionState(state, error) {
 }
 
 function help() {
-  const keys = {'1 – 5': 'Switch views', '/': 'Focus the filter', 'j, k': 'Select the next row or the previous row', Enter: 'Open the selected row', Esc: 'Go back', '?': 'Show this list'};
+  const keys = {'1 – 9': 'Switch views', '/': 'Focus the filter', 'j, k': 'Select the next row or the previous row', Enter: 'Open the selected row', Esc: 'Go back', '?': 'Show this list'};
   dialog('Keyboard shortcuts', () => [h('dl', {class: 'keys'}, Object.entries(keys).map(([key, text]) => [h('dt', {}, h('kbd', {}, key)), h('dd', {}, text)])),
     h('form', {method: 'dialog', class: 'row'}, h('button', {}, 'Close'),
       sessionStorage.getItem('key') && h('button', {type: 'button', onclick: forgetKey}, 'Forget API key'))]);
@@ -64,12 +77,12 @@ function forgetKey() {
   location.reload();
 }
 
-addEventListener('hashchange', () => {
+addEventListener('hashchange', async () => {
   document.getElementById('alert').textContent = '';
   main.style.minHeight = '';
-  open();
-  if (!main.contains(document.activeElement)) main.focus({preventScroll: true});
   scrollTo(0, 0);
+  await open();
+  if (!main.contains(document.activeElement)) main.focus({preventScroll: true});
 });
 addEventListener('apikeychange', open);
 document.querySelector('.skip').addEventListener('click', event => { event.preventDefault(); main.focus(); });

@@ -1,6 +1,6 @@
 // Helpers for all views: DOM elements, API calls, event streams, and formatting of times and numbers.
 
-const svgTags = new Set(['svg', 'path', 'text', 'g', 'title', 'circle']);
+const svgTags = new Set(['svg', 'path', 'text', 'g', 'title', 'circle', 'rect']);
 
 /// Creates an element. Children are elements or text, never markup. A property that starts with `on` is an event
 /// listener.
@@ -59,7 +59,7 @@ export async function poll(element, interval, signal, run) {
   while (!signal.aborted) {
     try { await run(); } catch (error) {
       if (signal.aborted) return;
-      show(element, h('p', {class: 'failed', role: 'alert'}, error.message));
+      show(element, failure(error));
       if (error.status === 403) return;
     }
     await sleep(interval, signal);
@@ -100,13 +100,15 @@ export class Problem extends Error {
 
 /// Calls the API, and prompts for an API key if one is required. A list that may be partial has the property
 /// `incomplete`.
-/// `once` is an idempotency key.
-export async function api(path, {method = 'GET', body, signal, once} = {}) {
+/// `once` is an idempotency key. A `body` that is a file is sent as it is, and `isFile` returns the response as one.
+export async function api(path, {method = 'GET', body, signal, once, isFile} = {}) {
+  const isJSON = body !== undefined && !(body instanceof Blob);
   while (true) {
     const response = await fetch(path, {
-      method, signal, body: body === undefined ? undefined : JSON.stringify(body),
-      headers: headers({...body !== undefined && {'content-type': 'application/json'}, ...once && {'idempotency-key': once}}),
+      method, signal, body: isJSON ? JSON.stringify(body) : body,
+      headers: headers({...isJSON && {'content-type': 'application/json'}, ...once && {'idempotency-key': once}}),
     });
+    if (response.ok && isFile) return response.blob();
     const answer = response.status === 204 ? null : await response.json().catch(() => null);
     if (response.ok) return response.headers.has('incomplete') ? Object.assign(answer, {incomplete: true}) : answer;
     if (response.status !== 401) throw new Problem(response.status, answer);
@@ -229,13 +231,50 @@ export function action(label, run, properties = {}) {
 const drafts = new Map();
 
 export function withDraft(field) {
-  const {key} = field.dataset;
-  if (drafts.has(key)) field.value = drafts.get(key);
-  field.addEventListener('input', () => drafts.set(key, field.value));
+  const {key} = field.dataset, property = field.type === 'checkbox' ? 'checked' : 'value';
+  if (drafts.has(key)) field[property] = drafts.get(key);
+  field.addEventListener('input', () => drafts.set(key, field[property]));
   return field;
 }
 
 export const state = name => h('span', {class: `state ${name}`}, name);
+
+export const failure = error => h('p', {class: 'failed', role: 'alert'}, error.message);
+export const empty = text => h('p', {class: 'muted empty'}, text);
+export const tenantPrefix = id => /^~[a-z0-9-]+~/.exec(id)?.[0] ?? '';
+export const workflowPath = id => `/v1/workflows/${encodeURIComponent(id)}`;
+export const workflowLink = (id, ...label) => h('a', {href: `#/workflows/${encodeURIComponent(id)}`, 'data-key': id}, label);
+
+/// Creates the top of a view: its title, a sentence that explains it, and its controls.
+export const heading = (title, text, ...controls) =>
+  h('div', {class: 'heading'}, h('div', {}, h('h1', {}, title), text && h('p', {class: 'muted'}, text)), controls);
+
+/// Creates a list of labelled values. Pairs without a value are left out.
+export const facts = pairs => h('dl', {class: 'facts'},
+  Object.entries(pairs).filter(([, value]) => value).map(([name, value]) => h('div', {}, h('dt', {}, name), h('dd', {}, value))));
+
+/// Returns a query string with the non-empty values. The gateway does not read `+` as a space.
+export const queryString = values => Object.entries(values).filter(([, value]) => value)
+  .map(([name, value]) => `${name}=${encodeURIComponent(value)}`).join('&');
+
+/// Shows the result of `draw` in an element, or its error.
+export async function fill(element, signal, draw) {
+  try { show(element, await draw()); } catch (error) { if (!signal?.aborted) show(element, failure(error)); }
+}
+
+/// Shows a dialog with fields. `submit` runs when the user confirms, and the dialog closes unless it throws.
+export function formDialog(title, fields, label, submit, properties = {class: 'main'}) {
+  return dialog(title, close => h('form', {class: 'stack', novalidate: true, onsubmit: event => event.preventDefault()}, fields,
+    h('div', {class: 'row'}, action(label, async () => { await submit(); close(); }, {...properties, type: 'submit'}),
+      h('button', {type: 'button', onclick: close}, 'Close'))));
+}
+
+/// Saves the response to a request as a file. The type keeps a browser from opening it with this page's origin.
+export async function download(path, name) {
+  const url = URL.createObjectURL(new Blob([await api(path, {isFile: true})], {type: 'application/octet-stream'}));
+  h('a', {href: url, download: name}).click();
+  setTimeout(() => URL.revokeObjectURL(url), 60_000);
+}
 
 export function table(caption, columns, rows) {
   const cell = column => ({class: column.class});
@@ -261,3 +300,12 @@ export function span(seconds) {
 
 export const count = (number, word) => `${number.toLocaleString('en')} ${word}${number === 1 ? '' : 's'}`;
 export const pretty = value => typeof value === 'string' ? value : JSON.stringify(value, null, 2);
+export const whole = number => Math.round(number).toLocaleString('en');
+export const money = amount => typeof amount !== 'number' ? ''
+  : amount.toLocaleString('en', {minimumFractionDigits: 2, maximumFractionDigits: Math.abs(amount) < 1 ? 6 : 2});
+export const tokens = usage => usage ? usage.inputTokens + usage.outputTokens : 0;
+
+/// Indents a text that is JSON. Any other text, and JSON that would change, such as a very large number, is kept.
+export function prettyText(text) {
+  try { return JSON.stringify(JSON.parse(text)) === text ? pretty(JSON.parse(text)) : text; } catch { return text; }
+}

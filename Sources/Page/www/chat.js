@@ -1,7 +1,8 @@
 // The chat panel, which streams an agent's text, tool calls and approval requests, and the messages of a team's members.
-import {api, count, h, newID, poll, show} from './base.js';
+import {action, api, count, h, money, newID, poll, show, workflowLink} from './base.js';
 import {request, stream} from './socket.js';
-import {approvalForm} from './work.js';
+import {approvalForm} from './inbox.js';
+import {attachments, reasoning, showText, sources, toolCall} from './messages.js';
 
 /// This tab's current conversation: its id, its agent, whether it exists in the cluster (`isBegun`), the unsent text
 /// (`draft`) and the unanswered message (`pending`).
@@ -15,9 +16,14 @@ function begin(agent, id) {
 
 function save() { sessionStorage.setItem('conversation', JSON.stringify(open)); }
 
-export async function chat(panel, signal) {
+/// Shows the chat. `query` can name a `conversation` and its `agent` to continue.
+export async function chat(panel, query, signal) {
   const {data: agents} = await api('/v1/models', {signal});
   if (!agents.length) return show(panel, h('p', {class: 'muted'}, 'This application has no conversational agents. Define an agent with instructions to chat with it.'));
+  if (query.has('conversation')) {
+    if (query.get('conversation') !== open?.id) begin(query.get('agent'), query.get('conversation'));
+    history.replaceState(null, '', '#/agents');
+  }
   if (!open?.isBegun && !agents.some(agent => agent.id === open?.agent)) begin(agents[0].id);
   const transcript = h('div', {class: 'chat stack', role: 'log', 'aria-label': 'Conversation', tabindex: 0});
   const used = h('span', {class: 'muted'}), problem = h('p', {class: 'failed', role: 'alert'});
@@ -32,9 +38,12 @@ export async function chat(panel, signal) {
     const {agent, id} = conversations.find(({id}) => id === picker.value);
     switchTo(agent, id);
   }});
+  /// The uploaded files that the next message will have.
+  let files = [], uploads = 0;
+  const chosenFiles = h('span', {class: 'row'}), chooser = h('input', {type: 'file', multiple: true, hidden: true, onchange: upload});
   show(panel, h('div', {class: 'row'}, h('h2', {}, 'Chat with'), chosen, picker,
     h('button', {type: 'button', onclick: () => switchTo(chosen.value || agents[0].id)}, 'New conversation')),
-    transcript, problem, text, h('div', {class: 'row'}, button, used));
+    transcript, problem, text, h('div', {class: 'row'}, button, action('Attach a file', () => chooser.click()), chooser, chosenFiles, used));
 
   let tokens, cost, messages, conversations = [], isFollowing = false;
   /// The forms of the approval requests, by id.
@@ -63,6 +72,25 @@ export async function chat(panel, signal) {
       h('option', {value: id}, `${agent} · ${new Date(startedAt).toLocaleString([], {dateStyle: 'medium', timeStyle: 'medium'})}`)));
     picker.value = conversations.some(({id}) => id === open.id) ? open.id : '';
   }
+  async function upload() {
+    uploads++;
+    drawFiles();
+    try {
+      for (const file of [...chooser.files]) {
+        const {id} = await api(`/v1/blobs?name=${encodeURIComponent(file.name)}`, {method: 'POST', body: file, signal});
+        files.push({id, name: file.name});
+      }
+    } catch (error) { problem.textContent = error.message; }
+    chooser.value = '';
+    uploads--;
+    drawFiles();
+  }
+  function drawFiles() {
+    show(chosenFiles, uploads > 0 && 'Uploading…', files.map(file => action(`${file.name} ✕`, () => {
+      files = files.filter(other => other !== file);
+      drawFiles();
+    }, {class: 'chip', 'aria-label': `Remove ${file.name}`})));
+  }
   function write(draft) {
     open.draft = draft;
     save();
@@ -75,8 +103,8 @@ export async function chat(panel, signal) {
   function use({inputTokens = 0, outputTokens = 0, cost: added = null}) {
     tokens = {inputTokens: tokens.inputTokens + inputTokens, outputTokens: tokens.outputTokens + outputTokens};
     if (added !== null) cost = (cost ?? 0) + added;
-    const price = cost === null ? '' : `, ${cost.toLocaleString('en', {minimumFractionDigits: 2, maximumFractionDigits: 6})} spent`;
-    used.textContent = tokens.inputTokens ? `${count(tokens.inputTokens, 'input token')}, ${count(tokens.outputTokens, 'output token')}${price}` : '';
+    const price = cost === null ? '' : `, ${money(cost)} spent`;
+    show(used, tokens.inputTokens > 0 && [`${count(tokens.inputTokens, 'input token')}, ${count(tokens.outputTokens, 'output token')}${price} · `, workflowLink(open.id, 'Inspect')]);
   }
   /// Removes the forms of approval requests that were decided elsewhere or have expired.
   async function pruneApprovals() {
@@ -110,7 +138,7 @@ export async function chat(panel, signal) {
     isFollowing = true;
     clear();
     // Naming the agent starts the conversation if it does not exist.
-    const body = {type: 'followConversation', conversationId: open.id, agent: open.isBegun ? undefined : open.agent};
+    const body = {type: 'followConversation', conversationId: open.id, agent: open.isBegun ? undefined : open.agent, reasoning: true};
     const reason = await stream(body, {
       onOpen({conversationId}) {
         // A resumed stream repeats the text of the unfinished response.
@@ -144,9 +172,10 @@ export async function chat(panel, signal) {
     use({});
   }
   function send() {
-    if (!text.value.trim() || button.disabled) return;
+    if (!text.value.trim() && !files.length || button.disabled || uploads) return;
     // After an error, sending the same text reuses the message id, so that tools do not run twice.
-    if (open.pending?.text !== text.value) open.pending = {text: text.value, message: newID()};
+    if (open.pending?.text !== text.value || files.length) open.pending = {text: text.value, message: newID(), attachments: files.splice(0).map(({id}) => id)};
+    drawFiles();
     open.pending.hasFailed = false;
     text.value = '';
     write('');
@@ -159,7 +188,7 @@ export async function chat(panel, signal) {
     problem.textContent = '';
     if (!isFollowing) follow();
     try {
-      await request({type: 'send', conversationId: open.id, agent: open.agent, text: pending.text, message: pending.message}, here);
+      await request({type: 'send', conversationId: open.id, agent: open.agent, text: pending.text, attachments: pending.attachments, message: pending.message}, here);
     } catch (error) {
       if (here.aborted || pending !== open.pending) return;
       pending.hasFailed = true;
@@ -190,6 +219,8 @@ class Speaker {
   #container;
   /// The element of the text that is being streamed.
   #streamed;
+  /// The element of the reasoning that is being streamed.
+  #reasoning;
   /// The elements of tool calls that have been announced but not yet persisted.
   #announced = [];
   /// The elements of tool results, by call id. Different speakers can use the same id.
@@ -197,17 +228,18 @@ class Speaker {
 
   constructor(container) { this.#container = container; }
 
-  /// Applies a `text`, `calling`, `restarted` or `message` event, and ignores other events.
+  /// Applies a `text`, `reasoning`, `calling`, `restarted` or `message` event, and ignores other events.
   apply(event, data) {
-    if (event === 'text') (this.#streamed ??= this.#add(h('p', {class: 'message assistant'}))).append(data.text);
+    if (event === 'text') (this.#streamed ??= this.#add(h('div', {class: 'message assistant'}))).append(data.text);
+    if (event === 'reasoning') (this.#reasoning ??= this.#add(reasoning(''))).lastChild.append(data.text);
     if (event === 'calling') this.#announced = this.#showToolCalls(data);
     if (event === 'restarted') this.discardStreamed();
     if (event === 'message') this.showMessage(data);
   }
 
   discardStreamed() {
-    for (const element of [this.#streamed, ...this.#announced]) element?.remove();
-    [this.#streamed, this.#announced] = [undefined, []];
+    for (const element of [this.#reasoning, this.#streamed, ...this.#announced]) element?.remove();
+    [this.#reasoning, this.#streamed, this.#announced] = [undefined, undefined, []];
   }
 
   /// Shows a persisted message, which replaces the text that was streamed for it.
@@ -217,15 +249,15 @@ class Speaker {
       if (result) result.textContent = message.content;
       return;
     }
-    const content = [message.content, ...(message.attachments ?? []).map(file => `Attachment: ${file.name || file.mediaType}`)].filter(Boolean).join('\n');
-    const element = this.#streamed ?? (content && this.#add(h('p', {})));
-    if (element) {
-      element.className = `message ${message.role}`;
-      // Change the text only if it differs, because screen readers would read it again.
-      if (element.textContent !== content) element.textContent = content;
-      if (!content) element.remove();
-      else if (message.citations) element.after(sources(message.citations));
-    }
+    if (message.reasoning) {
+      (this.#reasoning ??= this.#add(reasoning(''))).lastChild.textContent = message.reasoning;
+      this.#streamed?.before(this.#reasoning);
+    } else this.#reasoning?.remove();
+    if (message.content) {
+      const element = showText(this.#streamed ?? this.#add(h('div')), message);
+      if (message.citations) element.after(sources(message.citations));
+    } else this.#streamed?.remove();
+    if (message.attachments) this.#add(attachments(message, open.id));
     // The persisted tool calls replace the announced ones, which a follower may have missed.
     const calls = this.#showToolCalls(message);
     this.#announced.forEach((announced, index) => {
@@ -233,24 +265,18 @@ class Speaker {
       calls[index].open = announced.open;
       announced.replaceWith(calls[index]);
     });
-    [this.#streamed, this.#announced] = [undefined, []];
+    [this.#reasoning, this.#streamed, this.#announced] = [undefined, undefined, []];
   }
 
   #showToolCalls({toolCalls = []}) {
     return toolCalls.map(call => {
       const result = h('pre', {tabindex: 0}, '…');
       this.#results.set(call.id, result);
-      return this.#add(h('details', {}, h('summary', {}, h('strong', {}, call.name), ' ', call.arguments), result));
+      return this.#add(toolCall(call, result));
     });
   }
 
   #add(element) { return this.#container.appendChild(element); }
-}
-
-/// Creates the list of an answer's citations. Sources come from documents and tools, so they are not links.
-function sources(citations) {
-  return h('ul', {class: 'sources', 'aria-label': 'Sources'},
-    citations.map(({marker, title}) => h('li', {}, h('code', {}, marker), title && ` ${title}`)));
 }
 
 /// Shows the events of one conversation in an element.

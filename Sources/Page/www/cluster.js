@@ -1,12 +1,12 @@
-// The cluster view: the partition ring, the members and recent events.
-import {action, api, ago, count, h, idle, show, state, table} from './base.js';
+// The cluster view: the partition ring, the members and recent events. Also the view of dead letters.
+import {action, api, ago, count, empty, h, heading, idle, poll, pretty, show, state, table} from './base.js';
 
 let members, placement;
 const events = [];
 
 export function open(main) {
   const ring = h('div', {class: 'panel'}), list = h('div', {class: 'panel'}), happened = h('div', {class: 'panel'});
-  show(main, h('h1', {}, 'Cluster'), h('div', {class: 'columns'}, ring, h('div', {}, list, happened)));
+  show(main, heading('Cluster', 'The members of the cluster, and the silo that owns each partition.'), h('div', {class: 'columns'}, ring, h('div', {}, list, happened)));
   const draw = () => {
     if (placement) show(ring, drawRing(), h('p', {class: 'muted'}, explain()));
     if (members) show(list, h('h2', {}, `Members of ${members.cluster}`), drawMembers());
@@ -121,14 +121,47 @@ function drawMembers() {
   const rows = members.members.map(member => ({...member, key: member.id}))
     .sort((a, b) => (b.role ?? '').localeCompare(a.role ?? '') || a.id.localeCompare(b.id, 'en', {numeric: true}));
   return table('Members', [
-    {title: 'Name', cell: row => [names.includes(row.id) && h('span', {class: 'letter', style: {background: colour(names.indexOf(row.id))}}, letter(names.indexOf(row.id))), row.id]},
-    {title: 'Role', class: 'wide', cell: row => row.role ?? ''},
+    {title: 'Name', class: 'words', cell: row => [names.includes(row.id) && h('span', {class: 'letter', style: {background: colour(names.indexOf(row.id))}}, letter(names.indexOf(row.id))), row.id]},
+    {title: 'Role', class: 'wide nowrap', cell: row => row.role ?? ''},
     {title: 'State', cell: row => state(row.status)},
     {title: 'Since', class: 'wide nowrap', cell: row => ago(row.since)},
-    {title: 'Partitions', class: 'number', cell: row => row.role === 'silo' ? String(served(row.id)) : ''},
+    {title: 'Partitions', class: 'number wide', cell: row => row.role === 'silo' ? String(served(row.id)) : ''},
     {title: 'Load', class: 'number wide', cell: row => row.load === undefined || row.status !== 'alive' ? '' : `${Math.round(row.load / 2.55)} %`},
-    {title: 'Action', cell: row => row.status === 'alive' && h('div', {class: 'row'},
+    {title: 'Action', cell: row => row.status === 'alive' && h('div', {class: 'row buttons'},
       row.role === 'silo' && served(row.id) > 0 && memberAction('Drain', row.id, {title: 'Moves its partitions to the other silos'}),
       members.canKill && memberAction('Kill', row.id, {class: 'danger', title: 'Kills the process, which is then restarted immediately'}))},
   ], rows);
+}
+
+// MARK: Dead letters
+
+/// The dead letters that were replayed in this tab, as partition/offset.
+const replayed = new Set();
+
+export function openDeadLetters(main, {signal}) {
+  const content = h('div');
+  show(main, heading('Dead letters', 'Records that could not be processed are kept as dead letters. This list shows the most recent ones in each partition.'), content);
+  const replay = row => {
+    const place = `${row.partition}/${row.offset}`;
+    return replayed.has(place) ? 'Replayed' : action('Replay', async () => {
+      await api(`/v1/dead-letters/${place}/replay`, {method: 'POST'});
+      replayed.add(place);
+      await load().catch(() => {});
+    }, {title: 'Writes the record to its topic so that it is processed again', 'aria-label': `Replay ${pretty(row.key ?? row.offset)}`, 'data-key': place});
+  };
+  const load = async () => {
+    const letters = await api('/v1/dead-letters', {signal});
+    const reasons = Map.groupBy(letters, letter => letter.code);
+    show(content, letters.length ? [...reasons].map(([code, all]) => h('section', {class: 'panel stack'},
+      h('h2', {}, `${code}: ${count(all.length, 'record')}`),
+      table(code, [
+        {title: 'When', class: 'nowrap', cell: row => ago(row.at)},
+        {title: 'Topic', class: 'wide', cell: row => row.topic},
+        {title: 'Key', cell: row => row.key ?? ''},
+        {title: 'Reason', cell: row => row.reason},
+        {title: 'Action', cell: replay},
+      ], all.slice(0, 50).map(row => ({...row, key: row.key ?? ''}))))) : h('div', {class: 'panel'}, empty('No dead letters.')));
+  };
+  poll(content, 5000, signal, load);
+  return {onEvent() {}};
 }

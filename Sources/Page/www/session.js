@@ -1,22 +1,34 @@
-// The parts of the inbox that show the user's session: notifications, subscriptions and linked accounts.
-import {action, ago, api, dialog, h, newID, poll, show, withDraft} from './base.js';
+// The user's session: notifications, subscriptions and linked accounts.
+import {action, ago, api, dialog, h, heading, newID, poll, show, withDraft} from './base.js';
 import {request, stream} from './socket.js';
 
 const maximumNotifications = 50;
 
-/// Shows the session in `element`. `onApproval` runs when a new notification about an approval request arrives.
-export function showSession(element, onApproval, signal) {
+/// Shows the notifications in `element`. `onApproval` runs when a new one about an approval request arrives.
+export function showNotifications(element, onApproval, signal) {
+  showSession(element, session => notifications(session.inbox.lastSequence, onApproval, signal), signal);
+}
+
+/// The view of subscriptions and linked accounts.
+export function open(main, {signal}) {
+  const content = h('div');
+  show(main, heading('Subscriptions', 'Choose the events that reach your inbox or your webhook.'), content);
+  showSession(content, (_, reload) => settings(reload), signal);
+}
+
+/// Creates a part of the page when the session has loaded, and keeps it up to date.
+function showSession(element, create, signal) {
   const problem = h('div'), content = h('div');
   show(element, problem, content);
-  let parts;
+  let part;
   const load = async () => {
     const session = await api('/v1/me', {signal});
-    if (!parts) {
-      parts = [notifications(session.inbox.lastSequence, onApproval, signal), settings(() => load().catch(() => {}))];
-      show(content, parts.map(part => part.element));
+    if (!part) {
+      part = create(session, () => load().catch(() => {}));
+      show(content, part.element);
     }
     show(problem);
-    for (const part of parts) part.update(session);
+    part.update(session);
   };
   // The gateway sends no event when an account is linked or another device reads the notifications.
   poll(problem, 5000, signal, load);
@@ -27,7 +39,7 @@ export function showSession(element, onApproval, signal) {
 /// Creates the list of notifications. `known` is the sequence number of the last one that existed before.
 function notifications(known, onApproval, signal) {
   const list = h('ul', {class: 'items', 'aria-label': 'Notifications'}), unread = h('span', {class: 'muted', role: 'status'});
-  const empty = h('p', {class: 'muted'}, 'No notifications. Subscribe to a topic to receive them.');
+  const empty = h('p', {class: 'muted'}, 'No notifications. ', h('a', {href: '#/subscriptions'}, 'Subscribe to a topic'), ' to receive them.');
   const problem = h('div');
   /// The rows by sequence number, oldest first.
   const rows = new Map();
@@ -113,13 +125,12 @@ function subscriptionForm(reload) {
 
 function settings(reload) {
   const subscribed = h('div'), linked = h('div');
-  const element = h('section', {class: 'panel stack'}, h('h2', {}, 'Settings'),
-    h('h3', {}, 'Subscriptions'), subscribed, subscriptionForm(reload),
-    h('h3', {}, 'Linked accounts'), linked, h('div', {}, action('Create link code', async () => {
+  const element = h('div', {}, h('section', {class: 'panel stack'}, h('h2', {}, 'Your subscriptions'), subscribed, subscriptionForm(reload)),
+    h('section', {class: 'panel stack'}, h('h2', {}, 'Linked accounts'), linked, h('div', {}, action('Create link code', async () => {
       const {code, expiresAt} = await api('/v1/me/link-codes', {method: 'POST', body: {}});
       reveal('Link code', code, ['In Discord, run the command ', h('code', {}, '/link'),
         ` and enter this code. It works once and expires ${ago(expiresAt)}. Do not share it, because the linked account can act as you.`]);
-    })));
+    }))));
   const remove = (label, name, path) => action(label, async () => {
     await api(`/v1/me/${path}`, {method: 'DELETE'});
     await reload();

@@ -1,0 +1,114 @@
+// The inbox, and the form that decides an approval request.
+import {action, ago, api, empty, facts, fill, h, heading, poll, show, throttle, withDraft, workflowLink} from './base.js';
+import {schemaForm} from './form.js';
+import {messageList} from './messages.js';
+import {showNotifications} from './session.js';
+
+/// Lists the decisions that were made before a workflow was reset or forked.
+export function pastDecisions(decisions) {
+  return decisions?.length > 0 && h('ul', {'aria-label': 'Earlier decisions'}, decisions.map(past =>
+    h('li', {}, h('strong', {}, past.decision === 'approve' ? 'Approved earlier' : 'Rejected earlier'),
+      past.timedOut ? ' at the timeout' : past.decidedBy && ` by ${past.decidedBy}`, `, ${ago(past.decidedAt)}: ${past.title} `,
+      h('code', {}, past.edited ?? past.details), past.note && ` Note: ${past.note}`)));
+}
+
+let catalog;
+
+/// Returns the definition of a tool, which is named `AGENT/TOOL`. The tools of MCP servers are not known.
+async function findTool(name) {
+  const {agents} = await (catalog ??= api('/v1/tools').catch(() => ({agents: []})));
+  return agents.flatMap(agent => agent.tools.filter(tool => `${agent.name}/${tool.name}` === name))[0];
+}
+
+/// Returns a tool call's arguments, unless a form would show something other than the exact text.
+function argumentsOf({tool, details}) {
+  try {
+    const values = JSON.parse(details);
+    return tool && values.constructor === Object && JSON.stringify(values) === details ? values : undefined;
+  } catch { return undefined; }
+}
+
+/// Creates the fields with which an approver edits a request. `edited` returns the new text if it has changed.
+function editor(request) {
+  const values = argumentsOf(request), key = `text ${request.id}`;
+  if (!values) {
+    const text = h('textarea', {class: 'grows', 'aria-label': 'Details', 'data-key': key}, request.details), before = text.value;
+    return {element: request.details && withDraft(text), edited: () => text.value === before ? undefined : text.value};
+  }
+  let form;
+  const element = h('fieldset', {class: 'arguments'});
+  const draw = tool => {
+    form = schemaForm(tool?.parameters ?? {}, values, key);
+    show(element, h('legend', {}, tool?.description || 'Arguments'), form.elements);
+  };
+  draw();
+  findTool(request.tool).then(tool => tool && draw(tool));
+  return {element, edited: () => form.isChanged() ? JSON.stringify(form.read()) : undefined};
+}
+
+/// Creates the form that approves or rejects an approval request. If it was already decided, the error names the
+/// approver.
+export function approvalForm(request, after) {
+  const note = withDraft(h('input', {placeholder: 'Optional note', 'aria-label': 'Note', 'data-key': `note ${request.id}`}));
+  const {element, edited} = editor(request);
+  const decide = decision => async () => {
+    const body = {decision, note: note.value || undefined, edited: decision === 'approve' || !request.tool ? edited() : undefined};
+    await api(`/v1/approvals/${encodeURIComponent(request.id)}`, {method: 'POST', body});
+    // Ignore errors, because the user may have left the view.
+    await after().catch(() => {});
+  };
+  return h('div', {class: 'stack approval'}, h('p', {}, h('strong', {}, request.title)),
+    facts({Requester: request.requester ?? 'anonymous', Approvers: request.approvers || 'anyone', Requested: ago(request.since), Expires: ago(request.deadline)}),
+    pastDecisions(request.pastDecisions), element,
+    h('div', {class: 'row'}, action('Approve', decide('approve'), {class: 'approve', 'data-key': `approve ${request.id}`}),
+      action('Reject', decide('reject'), {class: 'danger', 'data-key': `reject ${request.id}`}), note));
+}
+
+/// Creates the section with the last messages before a tool call. It loads them when it is first opened.
+function conversationOf({workflowId}, isOpen, signal) {
+  const content = h('div', {class: 'stack'});
+  const element = h('details', {open: isOpen}, h('summary', {}, 'Conversation'), h('div', {class: 'chat latest', tabindex: 0}, content));
+  element.addEventListener('toggle', () => fill(content, signal, async () => {
+    const {messages} = await api(`/v1/conversations/${encodeURIComponent(workflowId)}`, {signal}).catch(error => {
+      // A tool that a client calls directly has no conversation.
+      if (error.status !== 404) throw error;
+      return {messages: []};
+    });
+    return messages.length ? messageList(messages.slice(-10), workflowId) : empty('The tool was called without a conversation.');
+  }), {once: true});
+  return element;
+}
+
+export function open(main, {signal}) {
+  const notice = h('div'), cards = h('div'), session = h('div');
+  show(main, heading('Inbox', 'The approval requests that you can decide, and your notifications.'), cards, notice, session);
+  const load = async () => {
+    const requests = await api('/v1/approvals', {signal});
+    showCount(document.getElementById('inbox-count'), requests);
+    // Leave existing cards in place, because the user may be about to click one.
+    const gone = new Map([...cards.children].map(card => [card.dataset.row, card]));
+    for (const request of requests) {
+      if (gone.delete(request.id)) continue;
+      cards.append(h('article', {class: `panel ${request.tool ? 'halves' : 'stack'}`, 'data-row': request.id}, approvalForm(request, load),
+        h('div', {class: 'stack'}, request.tool && conversationOf(request, cards.children.length < 3, signal),
+          h('p', {}, workflowLink(request.workflowId, 'View workflow')))));
+    }
+    for (const card of gone.values()) card.remove();
+    show(notice, requests.incomplete ? h('p', {class: 'muted'}, 'The list may be incomplete because a partition is moving.')
+      : !requests.length && h('div', {class: 'panel'}, empty('No pending approval requests.')));
+  };
+  // Also poll, because only users with a subscription receive notifications about approval requests.
+  poll(notice, 2000, signal, load);
+  showNotifications(session, throttle(load, 300, signal), signal);
+}
+
+/// Shows the number of pending approval requests in the navigation bar.
+export function countInbox(element, signal) {
+  // The badge has no room for errors, so they go to a detached element.
+  poll(h('div'), 5000, signal, async () => showCount(element, await api('/v1/approvals?limit=100', {signal})));
+}
+
+function showCount(element, {length}) {
+  element.className = length ? 'badge' : '';
+  element.textContent = length ? (length < 100 ? length : '99+') : '';
+}
