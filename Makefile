@@ -15,7 +15,7 @@ release := -c release $(if $(filter Linux,$(shell uname -s)),--static-swift-stdl
 debug := --disable-build-manifest-caching
 examples := --package-path Examples --scratch-path .build $(debug)
 
-.PHONY: help setup build up run tests-built examples-built test test-deploy test-llm test-postgres test-s3 test-websocket screenshot demo certify-built certify conformance chaos failover fuzz sim ownership lint docs format bench bench-retrieval bench-storage clean
+.PHONY: help setup build up run tests-built examples-built test test-deploy test-llm test-postgres test-s3 test-websocket screenshot demo certify-built certify certify-long conformance chaos failover fuzz sim ownership lint docs format bench bench-retrieval bench-storage clean
 
 help:  ## list the targets
 	@sed -nE 's/^([a-z-]+):.*## (.*)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 16
@@ -54,9 +54,9 @@ demo:  ## run the support desk example while killing its processes (ARGS='--cust
 	@swift build $(examples) --product support-desk
 	@.venv/bin/python Tests/System/demo.py $(ARGS)
 
-screenshot:  ## recreate the README's picture of the web UI
+screenshot:  ## recreate the pictures of the web UI in docs/images
 	@scripts/setup --certify
-	@swift build $(examples) --product article
+	@swift build $(debug) --product orchestra
 	@scripts/screenshot
 
 test-deploy:  ## run deploy/ under Docker Compose and against a Kubernetes API server (KUBE_APISERVER=its path)
@@ -106,6 +106,9 @@ certify-built: examples-built
 
 certify: certify-built  ## run the slow checks: examples, fuzzers, simulations, third-party clients, chaos and cluster tests
 	@scripts/certify
+
+certify-long: certify-built  ## run the soak and crash tests that do not fit into CI, and more seeds
+	@scripts/certify --long
 
 conformance: build  ## test the local broker and schema registry with third-party clients
 	@scripts/setup --tests

@@ -7,7 +7,7 @@ import Testing
 /// - `SIMULATION_SEEDS=n` runs `n` seeds instead of the default number.
 /// - `SIMULATION_SEED=n` runs only seed `n` and prints its trace.
 @Suite struct FaultSimulationTests {
-    /// The number of seeds that a debug build runs in a few seconds. `make certify` runs 5,000 seeds with a release
+    /// The number of seeds that a debug build runs in a few seconds. `make certify-long` runs 5,000 with a release
     /// build of `membership-sim`.
     static let defaultSeedCount: UInt64 = 200
 

@@ -7,7 +7,7 @@ import Testing
 /// - `OWNERSHIP_SEEDS=n` runs `n` seeds instead of the default number, starting at `OWNERSHIP_FIRST`.
 /// - `OWNERSHIP_SEED=n` runs only seed `n` and prints its trace, like `swift run ownership-sim n`.
 @Suite struct OwnershipSimulationTests {
-    /// The number of seeds that a debug build runs in about 30 seconds. `make certify` runs 2,000 seeds with a release
+    /// The number of seeds that a debug build runs in about 30 seconds. `make certify-long` runs 2,000 with a release
     /// build of `ownership-sim`.
     static let defaultSeedCount: UInt64 = 50
 
