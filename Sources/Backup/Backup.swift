@@ -184,6 +184,7 @@ package final class Backup {
         let ends = try await offsets(.end, partitions, admin)
         while ContinuousClock.now < deadline {
             if try await offsets(.end, partitions, stableAdmin).allSatisfy({ $1 >= ends[$0] ?? 0 }) { return ends }
+            // An offset request does not wait for open transactions to end, so the backup polls.
             try await Task.sleep(for: .milliseconds(5))
         }
         return nil

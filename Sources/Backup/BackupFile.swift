@@ -7,7 +7,7 @@ import OrchestraEventLog
 import OrchestraGrains
 import OrchestraWorkflows
 
-/// What a backup contains, apart from its records and blobs.
+/// The metadata of a backup, which is everything except its records and blobs.
 package struct BackupSummary: Codable, Sendable {
     /// The newest ``CompatibilityVersion`` that has written to the cluster or the backup.
     var version = CompatibilityVersion.current

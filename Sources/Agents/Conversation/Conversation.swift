@@ -47,7 +47,7 @@ public struct Conversation: Workflow, InternalProperties {
     var storedInput: String?
     /// The message that the conversation works on, or `nil` if that is its own input.
     var origin: Origin?
-    /// What lists show of the earlier turns.
+    /// The overview of the earlier turns, for conversation lists.
     var summary: ConversationOverview?
 
     /// Creates a conversation with an agent.

@@ -30,7 +30,7 @@ struct ConversationTurn {
     private(set) var conversation: Conversation
     /// The tokens that the turn has used, even if it fails.
     private(set) var usage: TokenUsage?
-    /// What lists show of the conversation, including this turn.
+    /// The overview for conversation lists, including this turn.
     private(set) var summary: ConversationOverview
     private let messageID: String
     private let context: WorkflowContext

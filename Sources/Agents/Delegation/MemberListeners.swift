@@ -32,6 +32,7 @@ final class MemberListeners {
         guard let member = entry.member else { return }
         switch member.stage {
         case .started(let firstEntry) where !skipped.contains(member.workflowID):
+            // The listener has its own task, because it continues after this call returns.
             running[member.workflowID] = Task { [parent, emit] in
                 // The member's message is in the team's transcript, so a failure here loses only its tokens.
                 let listener = try? parent.listener(of: member.workflowID) { event in

@@ -3,7 +3,7 @@ package import OrchestraGrains
 package import OrchestraModels
 package import OrchestraWorkflows
 
-/// What a list shows of a conversation. The conversation keeps it as a query value, so that a list does not have to
+/// A conversation's entry in a list. The conversation keeps it as a query value, so that a list does not have to
 /// read transcripts.
 package struct ConversationOverview: Codable, Sendable {
     static let queryName = "orchestra.summary"

@@ -32,6 +32,7 @@ final class SegmentCache: Sendable {
                 state.entries[key]?.lastUse = state.uses
                 return entry.loading
             }
+            // Concurrent searches share this task, so cancelling one search must not cancel the load.
             let entry = Entry(revision: revision, loading: Task { try await load() }, lastUse: state.uses)
             state.size -= state.entries.updateValue(entry, forKey: key)?.size ?? 0
             return entry.loading

@@ -3,7 +3,7 @@ package import OrchestraGrains
 import OrchestraRecords
 package import OrchestraStateStore
 
-/// What a partition knows about its grains that are only in the local store.
+/// Tracks the grains of a partition that are only in the local store.
 ///
 /// A grain is *resident* if memory has its record and all its lists, or knows that it has none. Turns and queries use
 /// only resident grains. A resident grain is evicted only when the store has all its changes.
