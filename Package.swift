@@ -36,11 +36,11 @@ let yams = Target.Dependency.product(name: "Yams", package: "Yams")
 let localBroker = Target.Dependency.target(name: "OrchestraLocalBroker", condition: .when(traits: ["LocalBroker"]))
 let localRegistry = Target.Dependency.target(name: "OrchestraLocalRegistry", condition: .when(traits: ["LocalBroker"]))
 
-/// Declares the module `Orchestra<name>`, by default in `Sources/<name>`. The prefix is necessary because module
-/// names must be unique across all packages of an application.
-func module(_ name: String, _ dependencies: [Target.Dependency], path: String? = nil) -> Target {
+/// Declares the module `Orchestra<name>`. The prefix is necessary because module names must be unique across all
+/// packages of an application.
+func module(_ name: String, _ dependencies: [Target.Dependency], path: String, exclude: [String] = []) -> Target {
     .target(
-        name: "Orchestra\(name)", dependencies: dependencies, path: path ?? "Sources/\(name)", swiftSettings: settings)
+        name: "Orchestra\(name)", dependencies: dependencies, path: path, exclude: exclude, swiftSettings: settings)
 }
 
 func library(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
@@ -57,7 +57,7 @@ func tests(_ name: String, _ dependencies: [Target.Dependency], exclude: [String
 
 func systemLibrary(_ name: String, pkgConfig: String, apt: String, brew: String) -> Target {
     .systemLibrary(
-        name: "Orchestra\(name)", path: "Sources/C/\(name)", pkgConfig: pkgConfig,
+        name: "Orchestra\(name)", path: "Sources/Support/C/\(name)", pkgConfig: pkgConfig,
         providers: [.apt([apt]), .brew([brew])])
 }
 
@@ -106,72 +106,84 @@ let package = Package(
         systemLibrary("CCMark", pkgConfig: "libcmark-gfm", apt: "libcmark-gfm-extensions-dev", brew: "cmark-gfm"),
 
         // Foundations.
-        module("Core", []),
-        module("SeededRandom", []),
-        module("Avro", ["OrchestraCore"]),
-        module("Records", ["OrchestraAvro", "OrchestraCore"]),
+        module("Core", [], path: "Sources/Support/Core"),
+        module("SeededRandom", [], path: "Sources/Support/SeededRandom"),
+        module("Avro", ["OrchestraCore"], path: "Sources/Support/Avro"),
+        module("Records", ["OrchestraAvro", "OrchestraCore"], path: "Sources/Support/Records"),
 
         // Wrappers of C libraries.
-        module("Compression", ["OrchestraCLZ4", "OrchestraCore"]),
-        module("Markdown", ["OrchestraCCMark", "OrchestraCore"]),
-        module("HTTPClient", ["OrchestraCCurl", "OrchestraCore"]),
-        module("AvroRegistry", ["OrchestraAvro", "OrchestraCAvro", "OrchestraCore", "OrchestraHTTPClient"]),
-        module("TLS", ["OrchestraCOpenSSL", nio]),
-        module("WebSocket", ["OrchestraCore", "OrchestraTLS", crypto, nio, nioPosix, nioWebSocket]),
-        module("EventLog", ["OrchestraCRdKafka", "OrchestraCore", deque, logging, metrics]),
+        module("Compression", ["OrchestraCLZ4", "OrchestraCore"], path: "Sources/Support/Compression"),
+        module("Markdown", ["OrchestraCCMark", "OrchestraCore"], path: "Sources/Support/Markdown"),
+        module("HTTPClient", ["OrchestraCCurl", "OrchestraCore"], path: "Sources/Support/HTTPClient"),
+        module(
+            "AvroRegistry", ["OrchestraAvro", "OrchestraCAvro", "OrchestraCore", "OrchestraHTTPClient"],
+            path: "Sources/Support/AvroRegistry"),
+        module("TLS", ["OrchestraCOpenSSL", nio], path: "Sources/Support/TLS"),
+        module(
+            "WebSocket", ["OrchestraCore", "OrchestraTLS", crypto, nio, nioPosix, nioWebSocket],
+            path: "Sources/Support/WebSocket"),
+        module(
+            "EventLog", ["OrchestraCRdKafka", "OrchestraCore", deque, logging, metrics], path: "Sources/Support/Kafka"),
 
         // The SDK that applications are written against.
-        module("Grains", ["OrchestraAvro", "OrchestraCore", "OrchestraRecords", logging]),
+        module("Grains", ["OrchestraAvro", "OrchestraCore", "OrchestraRecords", logging], path: "Sources/SDK/Grains"),
         module(
             "Workflows",
             [
                 "OrchestraAvro", "OrchestraCore", "OrchestraGrains", "OrchestraRecords", "OrchestraSeededRandom",
                 crypto, deque, logging,
-            ]),
-        module("Models", ["OrchestraCore", "OrchestraHTTPClient"]),
-        module("Kernel", ["OrchestraCore", "OrchestraModels", logging, metrics, tracing]),
+            ], path: "Sources/SDK/Workflows"),
+        module("Models", ["OrchestraCore", "OrchestraHTTPClient"], path: "Sources/Agents/Models"),
+        module(
+            "Kernel", ["OrchestraCore", "OrchestraModels", logging, metrics, tracing], path: "Sources/Agents/Kernel"),
         module(
             "Agents",
             [
                 "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore", "OrchestraEventLog", "OrchestraGrains",
                 "OrchestraHTTPClient", "OrchestraKernel", "OrchestraModels", "OrchestraRecords", "OrchestraWorkflows",
                 crypto, deque, lifecycle, logging, metrics, subprocess, tracing,
-            ]),
+            ], path: "Sources/Agents", exclude: ["Kernel", "Models"]),
         module(
             "Sessions",
             [
                 "OrchestraAgents", "OrchestraCore", "OrchestraGrains", "OrchestraHTTPClient", "OrchestraRecords",
                 "OrchestraWorkflows", crypto,
-            ]),
+            ], path: "Sources/Features/Sessions"),
         module(
             "Knowledge",
             [
                 "OrchestraAgents", "OrchestraCore", "OrchestraGrains", "OrchestraKernel", "OrchestraModels",
                 "OrchestraRecords", "OrchestraWorkflows", logging,
-            ]),
+            ], path: "Sources/Features/Knowledge"),
         // Teams have no package access, so they can use only the API that applications have.
         .target(
             name: "OrchestraTeams",
             dependencies: ["OrchestraAgents", "OrchestraCore", "OrchestraModels", "OrchestraWorkflows"],
-            path: "Sources/Teams", packageAccess: false, swiftSettings: settings),
+            path: "Sources/Features/Teams", packageAccess: false, swiftSettings: settings),
         module(
             "Operations",
             [
                 "OrchestraAgents", "OrchestraCore", "OrchestraGrains", "OrchestraKnowledge", "OrchestraSessions",
                 "OrchestraWorkflows",
-            ]),
+            ], path: "Sources/Features/Operations"),
         module(
             "Evaluations",
             [
                 "OrchestraAgents", "OrchestraCore", "OrchestraGrains", "OrchestraKernel", "OrchestraModels",
                 "OrchestraRecords", "OrchestraWorkflows",
-            ]),
-        module("Postgres", ["OrchestraCLibPQ", "OrchestraCore", "OrchestraKnowledge"]),
+            ], path: "Sources/Features/Evaluations"),
+        module(
+            "Postgres", ["OrchestraCLibPQ", "OrchestraCore", "OrchestraKnowledge"], path: "Sources/Features/Postgres"),
         module(
             "AgentFiles",
-            ["OrchestraAgents", "OrchestraCore", "OrchestraKnowledge", "OrchestraModels", "OrchestraTeams", yams]),
-        module("BlobStores", ["OrchestraCore", "OrchestraGrains", "OrchestraHTTPClient", crypto]),
-        module("Client", ["OrchestraCore", "OrchestraGrains", "OrchestraTransport", "OrchestraWorkflows", logging]),
+            ["OrchestraAgents", "OrchestraCore", "OrchestraKnowledge", "OrchestraModels", "OrchestraTeams", yams],
+            path: "Sources/Features/AgentFiles"),
+        module(
+            "BlobStores", ["OrchestraCore", "OrchestraGrains", "OrchestraHTTPClient", crypto],
+            path: "Sources/Silo/BlobStores"),
+        module(
+            "Client", ["OrchestraCore", "OrchestraGrains", "OrchestraTransport", "OrchestraWorkflows", logging],
+            path: "Sources/SDK/Client"),
         module(
             "Testing",
             [
@@ -179,7 +191,7 @@ let package = Package(
                 "OrchestraGrains", "OrchestraKernel", "OrchestraKnowledge", "OrchestraModels", "OrchestraOperations",
                 "OrchestraRecords", "OrchestraSessions", "OrchestraSilo", "OrchestraTeams", "OrchestraWorkflows",
                 logging,
-            ]),
+            ], path: "Sources/SDK/Testing"),
 
         // The runtime.
         module(
@@ -187,16 +199,16 @@ let package = Package(
             [
                 "OrchestraCompression", "OrchestraCore", "OrchestraTLS", crypto, deque, lifecycle, logging, metrics,
                 nio, nioPosix,
-            ]),
-        module("StateStore", ["OrchestraCore", grdbSQLite]),
+            ], path: "Sources/Support/Transport"),
+        module("StateStore", ["OrchestraCore", grdbSQLite], path: "Sources/Silo/StateStore"),
         module(
             "Backup",
             [
                 "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCompression", "OrchestraCore", "OrchestraEventLog",
                 "OrchestraGrains", "OrchestraPlacement", "OrchestraRecords", "OrchestraSilo", "OrchestraWorkflows",
                 crypto, logging,
-            ]),
-        module("Placement", ["OrchestraCore", "OrchestraSeededRandom"]),
+            ], path: "Sources/Silo/Backup"),
+        module("Placement", ["OrchestraCore", "OrchestraSeededRandom"], path: "Sources/Placement"),
         module("Membership", ["OrchestraCore", "OrchestraSeededRandom"], path: "Sources/Membership/Protocol"),
         module(
             "MembershipNetwork",
@@ -210,7 +222,7 @@ let package = Package(
                 "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCompression", "OrchestraCore", "OrchestraEventLog",
                 "OrchestraGrains", "OrchestraPlacement", "OrchestraRecords", "OrchestraStateStore", deque, heap,
                 lifecycle, logging, metrics,
-            ]),
+            ], path: "Sources/Silo/Runtime"),
         module(
             "Gateway",
             [
@@ -219,7 +231,7 @@ let package = Package(
                 "OrchestraModels", "OrchestraOperations", "OrchestraPage", "OrchestraRecords", "OrchestraSessions",
                 "OrchestraTLS", "OrchestraTransport", "OrchestraWebSocket", "OrchestraWorkflows", crypto, deque,
                 hummingbird, jwt, lifecycle, logging, metrics, nio, nioHTTP1,
-            ]),
+            ], path: "Sources/Gateway/Server"),
         // Discord has no package access, so it can use only the API that applications have.
         .target(
             name: "OrchestraDiscord",
@@ -227,15 +239,18 @@ let package = Package(
                 "OrchestraAgents", "OrchestraCore", "OrchestraGateway", "OrchestraGrains", "OrchestraHTTPClient",
                 "OrchestraModels", "OrchestraSessions", "OrchestraWebSocket", "OrchestraWorkflows", crypto, logging,
             ],
-            path: "Sources/Discord", packageAccess: false, swiftSettings: settings),
+            path: "Sources/Gateway/Discord", packageAccess: false, swiftSettings: settings),
         // The web UI. Clang embeds its files in the executable.
-        .target(name: "OrchestraPage", path: "Sources/Page", exclude: ["www"]),
+        .target(name: "OrchestraPage", path: "Sources/Gateway/WebUI", exclude: ["www"]),
 
         // The development replacements for Kafka and its schema registry.
-        module("LocalBroker", ["OrchestraCore", deque, grdb, grdbSQLite, lifecycle, logging, metrics, nio, nioPosix]),
+        module(
+            "LocalBroker", ["OrchestraCore", deque, grdb, grdbSQLite, lifecycle, logging, metrics, nio, nioPosix],
+            path: "Sources/Development/LocalBroker"),
         module(
             "LocalRegistry",
-            ["OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore", grdb, hummingbird, lifecycle, logging, nio]),
+            ["OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore", grdb, hummingbird, lifecycle, logging, nio],
+            path: "Sources/Development/LocalRegistry"),
 
         // Nodes, the command line, and the module that re-exports the public API.
         module(
@@ -248,7 +263,7 @@ let package = Package(
                 "OrchestraPlacement", "OrchestraRecords", "OrchestraSessions", "OrchestraSilo", "OrchestraTLS",
                 "OrchestraTransport", "OrchestraWorkflows", localBroker, localRegistry, configuration, coreMetrics,
                 lifecycle, logging, tracing,
-            ]),
+            ], path: "Sources/Hosting/Node"),
         module(
             "CLI",
             [
@@ -258,7 +273,7 @@ let package = Package(
                 "OrchestraMembershipNetwork", "OrchestraModels", "OrchestraNode", "OrchestraOperations",
                 "OrchestraSilo", "OrchestraTLS", "OrchestraTransport", "OrchestraWorkflows", localBroker,
                 argumentParser, lifecycle, logging, tracing, unixSignals,
-            ]),
+            ], path: "Sources/Hosting/CLI"),
         library(
             "Orchestra",
             [
@@ -267,7 +282,7 @@ let package = Package(
                 "OrchestraModels", "OrchestraNode", "OrchestraOperations", "OrchestraRecords", "OrchestraSessions",
                 "OrchestraTeams", "OrchestraWorkflows",
             ]),
-        executable("OrchestraCommand", ["Orchestra", "OrchestraAgents"], path: "Sources/OrchestraCommand"),
+        executable("OrchestraCommand", ["Orchestra", "OrchestraAgents"], path: "Sources/Hosting/Command"),
 
         // Benchmarks and simulators.
         executable(
