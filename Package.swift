@@ -107,7 +107,6 @@ let package = Package(
 
         // Foundations.
         module("Core", [], path: "Sources/Support/Core"),
-        module("SeededRandom", [], path: "Sources/Support/SeededRandom"),
         module("Avro", ["OrchestraCore"], path: "Sources/Support/Avro"),
         module("Records", ["OrchestraAvro", "OrchestraCore"], path: "Sources/Support/Records"),
 
@@ -130,7 +129,7 @@ let package = Package(
         module(
             "Workflows",
             [
-                "OrchestraAvro", "OrchestraCore", "OrchestraGrains", "OrchestraRecords", "OrchestraSeededRandom",
+                "OrchestraAvro", "OrchestraCore", "OrchestraGrains", "OrchestraRecords",
                 crypto, deque, logging,
             ], path: "Sources/SDK/Workflows"),
         module("Models", ["OrchestraCore", "OrchestraHTTPClient"], path: "Sources/Agents/Models"),
@@ -208,12 +207,12 @@ let package = Package(
                 "OrchestraGrains", "OrchestraPlacement", "OrchestraRecords", "OrchestraSilo", "OrchestraWorkflows",
                 crypto, logging,
             ], path: "Sources/Silo/Backup"),
-        module("Placement", ["OrchestraCore", "OrchestraSeededRandom"], path: "Sources/Placement"),
-        module("Membership", ["OrchestraCore", "OrchestraSeededRandom"], path: "Sources/Membership/Protocol"),
+        module("Placement", ["OrchestraCore"], path: "Sources/Placement"),
+        module("Membership", ["OrchestraCore"], path: "Sources/Membership/Protocol"),
         module(
             "MembershipNetwork",
             [
-                "OrchestraCore", "OrchestraMembership", "OrchestraSeededRandom", "OrchestraTransport", coreMetrics,
+                "OrchestraCore", "OrchestraMembership", "OrchestraTransport", coreMetrics,
                 lifecycle, logging, metrics, nio, nioPosix,
             ], path: "Sources/Membership/Network"),
         module(
@@ -297,37 +296,37 @@ let package = Package(
             ["OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCAvro", "OrchestraCore", "OrchestraRecords"],
             path: "Benchmarks/AvroBenchmark"),
         executable(
-            "membership-sim", ["OrchestraMembership", "OrchestraSeededRandom", "OrchestraSimulation"],
+            "membership-sim", ["OrchestraMembership", "OrchestraCore", "OrchestraSimulation"],
             path: "Benchmarks/MembershipSimulation"),
         executable(
-            "placement-sim", ["OrchestraPlacement", "OrchestraSeededRandom"], path: "Benchmarks/PlacementSimulation"),
+            "placement-sim", ["OrchestraPlacement", "OrchestraCore"], path: "Benchmarks/PlacementSimulation"),
         executable("ownership-sim", ["OrchestraOwnershipSimulation"], path: "Benchmarks/OwnershipSimulation"),
 
         // Test support, fuzzers, and the application that the chaos tests run.
-        module("Simulation", ["OrchestraMembership", "OrchestraSeededRandom"], path: "Tests/Simulation"),
+        module("Simulation", ["OrchestraMembership", "OrchestraCore"], path: "Tests/Simulation"),
         module(
             "OwnershipSimulation",
             [
                 "OrchestraAvro", "OrchestraCore", "OrchestraEventLog", "OrchestraGrains", "OrchestraMembership",
-                "OrchestraPlacement", "OrchestraRecords", "OrchestraSeededRandom", "OrchestraSilo",
+                "OrchestraPlacement", "OrchestraRecords", "OrchestraSilo",
                 "OrchestraSimulation", logging,
             ], path: "Tests/OwnershipSimulation"),
         module("Certificates", [], path: "Tests/Certificates"),
         module("FuzzSupport", [], path: "Tests/Fuzz/FuzzSupport"),
         executable(
             "broker-fuzz",
-            ["OrchestraCore", "OrchestraFuzzSupport", "OrchestraLocalBroker", "OrchestraSeededRandom", logging, nio],
+            ["OrchestraCore", "OrchestraFuzzSupport", "OrchestraLocalBroker", logging, nio],
             path: "Tests/Fuzz/BrokerFuzz"),
         executable(
             "peer-fuzz",
             [
-                "OrchestraCore", "OrchestraFuzzSupport", "OrchestraMembership", "OrchestraSeededRandom",
+                "OrchestraCore", "OrchestraFuzzSupport", "OrchestraMembership",
                 "OrchestraTransport", nio,
             ], path: "Tests/Fuzz/PeerFuzz"),
         executable(
             "chaos-orchestra",
             [
-                "Orchestra", "OrchestraCore", "OrchestraGateway", "OrchestraPostgres", "OrchestraSeededRandom",
+                "Orchestra", "OrchestraCore", "OrchestraGateway", "OrchestraPostgres",
                 "OrchestraTransport", argumentParser, crypto, logging,
             ],
             path: "Tests/Chaos/Grains"),
@@ -344,7 +343,7 @@ let package = Package(
             "AvroTests",
             [
                 "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCompression", "OrchestraCore",
-                "OrchestraHTTPClient", "OrchestraRecords", "OrchestraSeededRandom",
+                "OrchestraHTTPClient", "OrchestraRecords",
             ]),
         tests("TLSTests", ["OrchestraCOpenSSL", "OrchestraCertificates", "OrchestraTLS", nio, nioEmbedded]),
         tests(
@@ -356,11 +355,11 @@ let package = Package(
         tests(
             "TransportTests",
             [
-                "OrchestraCertificates", "OrchestraCore", "OrchestraSeededRandom", "OrchestraTransport", lifecycle,
+                "OrchestraCertificates", "OrchestraCore", "OrchestraTransport", lifecycle,
                 logging, nio, nioPosix,
             ]),
-        tests("PlacementTests", ["OrchestraCore", "OrchestraPlacement", "OrchestraSeededRandom"]),
-        tests("MembershipTests", ["OrchestraMembership", "OrchestraSeededRandom"]),
+        tests("PlacementTests", ["OrchestraCore", "OrchestraPlacement"]),
+        tests("MembershipTests", ["OrchestraMembership", "OrchestraCore"]),
         tests(
             "MembershipNetworkTests",
             [
@@ -369,10 +368,10 @@ let package = Package(
             ]),
         tests(
             "SimulationTests",
-            ["OrchestraMembership", "OrchestraOwnershipSimulation", "OrchestraSeededRandom", "OrchestraSimulation"]),
+            ["OrchestraMembership", "OrchestraOwnershipSimulation", "OrchestraCore", "OrchestraSimulation"]),
         tests(
             "LocalBrokerTests",
-            ["OrchestraCore", "OrchestraLocalBroker", "OrchestraSeededRandom", deque, grdb, logging, nio, nioPosix]),
+            ["OrchestraCore", "OrchestraLocalBroker", deque, grdb, logging, nio, nioPosix]),
         tests(
             "LocalRegistryTests",
             [
@@ -384,7 +383,7 @@ let package = Package(
             [
                 "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore", "OrchestraEventLog", "OrchestraGrains",
                 "OrchestraHTTPClient", "OrchestraLocalBroker", "OrchestraLocalRegistry", "OrchestraPlacement",
-                "OrchestraRecords", "OrchestraSeededRandom", "OrchestraSilo", "OrchestraTesting", "OrchestraWorkflows",
+                "OrchestraRecords", "OrchestraSilo", "OrchestraTesting", "OrchestraWorkflows",
                 deque, grdb, lifecycle, logging,
             ], exclude: ["WrittenData"]),
         tests(
@@ -398,8 +397,7 @@ let package = Package(
             [
                 "OrchestraAgentFiles", "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore",
                 "OrchestraEventLog", "OrchestraGrains", "OrchestraHTTPClient", "OrchestraKernel",
-                "OrchestraLocalBroker", "OrchestraLocalRegistry", "OrchestraModels", "OrchestraRecords",
-                "OrchestraSeededRandom", "OrchestraSilo", "OrchestraWorkflows", lifecycle, logging, metricsTestKit, nio,
+                "OrchestraLocalBroker", "OrchestraLocalRegistry", "OrchestraModels", "OrchestraRecords", "OrchestraSilo", "OrchestraWorkflows", lifecycle, logging, metricsTestKit, nio,
                 nioPosix,
             ]),
         tests(
@@ -408,7 +406,7 @@ let package = Package(
                 "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCOpenSSL",
                 "OrchestraCertificates", "OrchestraCore", "OrchestraEventLog", "OrchestraGateway", "OrchestraGrains",
                 "OrchestraHTTPClient", "OrchestraLocalBroker", "OrchestraLocalRegistry", "OrchestraModels",
-                "OrchestraRecords", "OrchestraSeededRandom", "OrchestraSilo", "OrchestraTLS", "OrchestraTesting",
+                "OrchestraRecords", "OrchestraSilo", "OrchestraTLS", "OrchestraTesting",
                 "OrchestraTransport", "OrchestraWorkflows", crypto, hummingbird, lifecycle, logging, nio, nioEmbedded,
                 nioPosix,
             ]),

@@ -1,5 +1,5 @@
+import OrchestraCore
 import OrchestraMembership
-import OrchestraSeededRandom
 import OrchestraSimulation
 
 /// Crashes several members simultaneously and measures the time until every survivor publishes a view without them.

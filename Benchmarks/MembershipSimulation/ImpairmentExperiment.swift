@@ -1,5 +1,5 @@
+import OrchestraCore
 import OrchestraMembership
-import OrchestraSeededRandom
 import OrchestraSimulation
 
 /// Impairs some members for a long period and checks that healthy members do not evict each other.

@@ -1,5 +1,5 @@
+import OrchestraCore
 import OrchestraMembership
-import OrchestraSeededRandom
 import OrchestraSimulation
 
 /// Measures how quickly the cluster converges after nodes join.

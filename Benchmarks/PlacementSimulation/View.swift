@@ -1,5 +1,5 @@
+import OrchestraCore
 import OrchestraPlacement
-import OrchestraSeededRandom
 
 /// The distribution of weights among the simulated silos.
 enum Weights: String, CaseIterable {

@@ -1,4 +1,4 @@
-import OrchestraSeededRandom
+import OrchestraCore
 
 /// Weighted rendezvous hashing.
 ///

@@ -1,6 +1,5 @@
 import NIOCore
 import OrchestraCore
-import OrchestraSeededRandom
 import OrchestraSilo
 import Testing
 

@@ -1,7 +1,6 @@
 import HTTPTypes
 import NIOCore
 import OrchestraCore
-import OrchestraSeededRandom
 import Testing
 
 @testable import OrchestraGateway

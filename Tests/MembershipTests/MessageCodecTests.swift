@@ -1,4 +1,4 @@
-import OrchestraSeededRandom
+import OrchestraCore
 import Testing
 
 @testable import OrchestraMembership

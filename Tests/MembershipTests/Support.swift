@@ -1,5 +1,5 @@
+import OrchestraCore
 import OrchestraMembership
-import OrchestraSeededRandom
 
 /// A membership state machine that a test drives step by step.
 struct TestNode {

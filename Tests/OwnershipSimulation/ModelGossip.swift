@@ -1,5 +1,5 @@
+import OrchestraCore
 import OrchestraMembership
-import OrchestraSeededRandom
 import OrchestraSilo
 
 /// A model of membership in which each process's view follows the truth late, out of order, or not at all.

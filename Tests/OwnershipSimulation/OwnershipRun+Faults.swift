@@ -1,5 +1,5 @@
+import OrchestraCore
 import OrchestraMembership
-import OrchestraSeededRandom
 
 /// Fault injection.
 extension OwnershipRun {

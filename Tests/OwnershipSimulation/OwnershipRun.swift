@@ -2,7 +2,6 @@ import OrchestraCore
 import OrchestraEventLog
 import OrchestraMembership
 import OrchestraPlacement
-import OrchestraSeededRandom
 import OrchestraSilo
 
 /// One seeded simulation run.

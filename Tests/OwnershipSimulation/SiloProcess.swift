@@ -5,7 +5,6 @@ import OrchestraEventLog
 import OrchestraGrains
 import OrchestraMembership
 import OrchestraRecords
-import OrchestraSeededRandom
 import OrchestraSilo
 
 /// One process: a real silo on a virtual host.

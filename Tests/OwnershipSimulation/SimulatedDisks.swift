@@ -1,5 +1,5 @@
 import Foundation
-import OrchestraSeededRandom
+import OrchestraCore
 import OrchestraSilo
 
 /// The directories with the silos' local stores, which are real SQLite files.

@@ -1,6 +1,5 @@
 import OrchestraCore
 import OrchestraMembership
-import OrchestraSeededRandom
 import OrchestraSilo
 import Synchronization
 

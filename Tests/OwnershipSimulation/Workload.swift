@@ -4,7 +4,6 @@ import OrchestraGrains
 import OrchestraMembership
 import OrchestraPlacement
 import OrchestraRecords
-import OrchestraSeededRandom
 import OrchestraSilo
 
 /// The simulated clients, which record their observations in the ``History`` and the ``BoardHistory``.

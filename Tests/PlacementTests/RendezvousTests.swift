@@ -1,5 +1,5 @@
 import Foundation
-import OrchestraSeededRandom
+import OrchestraCore
 import Testing
 
 @testable import OrchestraPlacement

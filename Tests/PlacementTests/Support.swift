@@ -1,5 +1,5 @@
+import OrchestraCore
 import OrchestraPlacement
-import OrchestraSeededRandom
 
 enum Weights: String, CaseIterable, Sendable {
     case equal

@@ -1,6 +1,5 @@
 import Foundation
 import OrchestraCore
-import OrchestraSeededRandom
 import OrchestraSilo
 import Testing
 

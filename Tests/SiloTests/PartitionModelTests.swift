@@ -1,7 +1,6 @@
 import OrchestraEventLog
 import OrchestraPlacement
 import OrchestraRecords
-import OrchestraSeededRandom
 import OrchestraTesting
 import Testing
 

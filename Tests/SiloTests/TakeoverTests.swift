@@ -2,7 +2,6 @@ import Logging
 import OrchestraEventLog
 import OrchestraPlacement
 import OrchestraRecords
-import OrchestraSeededRandom
 import OrchestraTesting
 import Synchronization
 import Testing

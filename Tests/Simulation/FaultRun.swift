@@ -1,5 +1,5 @@
+import OrchestraCore
 package import OrchestraMembership
-import OrchestraSeededRandom
 
 /// A seeded simulation that injects random faults into a small cluster, removes them and checks that the nodes
 /// converge.

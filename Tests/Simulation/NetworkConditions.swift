@@ -1,5 +1,5 @@
+import OrchestraCore
 import OrchestraMembership
-import OrchestraSeededRandom
 
 /// The latency, packet loss, cut links and partitions of the simulated network.
 ///

@@ -1,5 +1,5 @@
+package import OrchestraCore
 package import OrchestraMembership
-package import OrchestraSeededRandom
 
 /// An observer that receives simulation events in order.
 package protocol SimulationObserver: AnyObject {

@@ -1,5 +1,5 @@
+package import OrchestraCore
 package import OrchestraMembership
-package import OrchestraSeededRandom
 
 /// A simulated node, with its protocol state, local clock and traffic counters.
 package final class SimulatedNode {

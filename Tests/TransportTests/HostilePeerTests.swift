@@ -1,7 +1,6 @@
 import NIOCore
 import NIOPosix
 import OrchestraCore
-import OrchestraSeededRandom
 import OrchestraTransport
 import Synchronization
 import Testing

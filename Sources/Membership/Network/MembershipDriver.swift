@@ -5,7 +5,6 @@ import NIOCore
 import NIOPosix
 import OrchestraCore
 import OrchestraMembership
-import OrchestraSeededRandom
 import OrchestraTransport
 
 /// Performs the I/O for a ``Membership`` state machine: passes it events with the current time and executes its

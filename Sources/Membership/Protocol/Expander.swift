@@ -1,4 +1,4 @@
-import OrchestraSeededRandom
+import OrchestraCore
 
 /// A node's neighbours: its successors and predecessors on several pseudo-random rings of all live members.
 ///

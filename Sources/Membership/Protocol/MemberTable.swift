@@ -1,4 +1,4 @@
-import OrchestraSeededRandom
+import OrchestraCore
 
 /// A node's records of all known members, including tombstones.
 ///

@@ -1,4 +1,4 @@
-import OrchestraSeededRandom
+import OrchestraCore
 
 // Sending and receiving messages, and the gossip updates that are piggybacked on them.
 

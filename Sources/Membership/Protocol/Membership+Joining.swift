@@ -1,5 +1,4 @@
 import OrchestraCore
-import OrchestraSeededRandom
 
 // Joining, rejoining, updating this node's description and leaving.
 

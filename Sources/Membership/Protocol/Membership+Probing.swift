@@ -1,4 +1,4 @@
-import OrchestraSeededRandom
+import OrchestraCore
 
 // Direct probes, indirect probes on behalf of other nodes, and handling of broken connections.
 

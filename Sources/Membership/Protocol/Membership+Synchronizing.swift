@@ -1,4 +1,4 @@
-import OrchestraSeededRandom
+import OrchestraCore
 
 // Push-pull synchronisation: comparing digests to find the buckets in which two tables differ, and exchanging those
 // buckets.

@@ -1,4 +1,4 @@
-package import OrchestraSeededRandom
+package import OrchestraCore
 
 /// One node's membership state machine, which implements SWIM with the Lifeguard extensions over TCP connections.
 ///

@@ -1,4 +1,4 @@
-package import OrchestraSeededRandom
+package import OrchestraCore
 
 /// An instant on one node's monotonic clock, in microseconds since an origin that the driver chooses.
 ///

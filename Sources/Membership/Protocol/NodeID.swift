@@ -1,4 +1,4 @@
-import OrchestraSeededRandom
+import OrchestraCore
 
 /// The name of a node, unique in its cluster, with the 64-bit key that places it on the rings of the ``Expander``
 /// and in the buckets of the ``MemberTable``.

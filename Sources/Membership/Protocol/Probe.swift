@@ -1,4 +1,4 @@
-import OrchestraSeededRandom
+import OrchestraCore
 
 /// One attempt to determine whether a neighbour is alive.
 ///

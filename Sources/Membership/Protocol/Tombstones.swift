@@ -1,4 +1,4 @@
-import OrchestraSeededRandom
+import OrchestraCore
 
 /// Tracks members that died or left, in order to redial the dead ones and expire their records.
 struct Tombstones: Sendable {

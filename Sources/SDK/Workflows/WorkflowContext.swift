@@ -2,7 +2,6 @@ public import Logging
 public import OrchestraCore
 import OrchestraGrains
 import OrchestraRecords
-import OrchestraSeededRandom
 
 /// The interface through which a ``Workflow`` runs activities, waits, and performs all other side effects.
 ///

@@ -3,7 +3,6 @@ import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
 import OrchestraRecords
-import OrchestraSeededRandom
 import Testing
 
 /// Fuzzes every generated record type with corrupted data. Each case must either throw or produce a record that

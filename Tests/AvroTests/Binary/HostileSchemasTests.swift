@@ -2,7 +2,6 @@ import Foundation
 import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
-import OrchestraSeededRandom
 import Testing
 
 /// Fuzzes the generic decoder with corrupted data for random schemas, and with short data that declares huge sizes.

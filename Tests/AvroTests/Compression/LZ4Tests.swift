@@ -1,6 +1,5 @@
 import OrchestraCompression
 import OrchestraCore
-import OrchestraSeededRandom
 import Testing
 
 @Suite struct LZ4Tests {

@@ -1,5 +1,4 @@
 import OrchestraCore
-import OrchestraSeededRandom
 
 /// Applies random corruptions to valid data.
 enum Mutation {

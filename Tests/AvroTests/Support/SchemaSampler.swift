@@ -1,7 +1,6 @@
 import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
-import OrchestraSeededRandom
 
 /// Generates random schemas and values that are reproducible from a seed.
 ///

@@ -2,7 +2,6 @@ import ArgumentParser
 import Foundation
 import Orchestra
 import OrchestraCore
-import OrchestraSeededRandom
 import Synchronization
 
 /// The `fill` command, which creates grains with state of a given size.

@@ -1,7 +1,7 @@
 import ArgumentParser
 import Foundation
 import Orchestra
-import OrchestraSeededRandom
+import OrchestraCore
 import Synchronization
 
 /// The `load` command, which runs concurrent clients against counters and registers and records the results.

@@ -1,6 +1,6 @@
 #if DEBUG
     import NIOCore
-    import OrchestraSeededRandom
+    import OrchestraCore
 
     @testable import OrchestraLocalBroker
 

@@ -5,7 +5,6 @@
     import Logging
     import NIOCore
     import OrchestraCore
-    import OrchestraSeededRandom
 
     @testable import OrchestraLocalBroker
 

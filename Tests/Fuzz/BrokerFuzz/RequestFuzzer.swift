@@ -1,7 +1,7 @@
 #if DEBUG
     import OrchestraFuzzSupport
     import NIOCore
-    import OrchestraSeededRandom
+    import OrchestraCore
 
     @testable import OrchestraLocalBroker
 

@@ -1,5 +1,5 @@
 #if DEBUG
-    import OrchestraSeededRandom
+    import OrchestraCore
 
     /// The number of cases accepted as valid. A count of zero means that the fuzzer never got past the first check.
     struct FuzzTally {

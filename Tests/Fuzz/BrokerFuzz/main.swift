@@ -13,7 +13,7 @@
 #if DEBUG
     import Foundation
     import OrchestraFuzzSupport
-    import OrchestraSeededRandom
+    import OrchestraCore
 
     let arguments = FuzzArguments(CommandLine.arguments)
     CrashReport.install()

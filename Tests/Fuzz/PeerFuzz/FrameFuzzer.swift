@@ -1,7 +1,7 @@
 import NIOCore
+import OrchestraCore
 import OrchestraFuzzSupport
 import OrchestraMembership
-import OrchestraSeededRandom
 import OrchestraTransport
 
 /// Fuzzes the frame splitter and the decoder of each frame kind with a byte stream that arrives in random chunks.

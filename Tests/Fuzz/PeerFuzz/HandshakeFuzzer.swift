@@ -1,7 +1,7 @@
 import NIOCore
+import OrchestraCore
 import OrchestraFuzzSupport
 import OrchestraMembership
-import OrchestraSeededRandom
 import OrchestraTransport
 
 /// Checks that an attacker without the cluster secret cannot connect by replaying or mutating a recorded handshake.

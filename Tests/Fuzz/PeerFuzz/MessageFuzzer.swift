@@ -1,6 +1,6 @@
+import OrchestraCore
 import OrchestraFuzzSupport
 import OrchestraMembership
-import OrchestraSeededRandom
 
 /// Fuzzes the membership protocol's codec, and delivers the messages that it accepts to a member.
 struct MessageFuzzer {

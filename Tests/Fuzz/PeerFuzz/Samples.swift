@@ -1,7 +1,6 @@
 import NIOCore
 import OrchestraCore
 import OrchestraMembership
-import OrchestraSeededRandom
 import OrchestraTransport
 
 /// Valid frames and messages that the fuzzers use as the input for mutations.

@@ -12,9 +12,9 @@
 // therefore traps too, even if the buffer is never used.
 
 import Foundation
+import OrchestraCore
 import OrchestraFuzzSupport
 import OrchestraMembership
-import OrchestraSeededRandom
 
 let arguments = FuzzArguments(CommandLine.arguments)
 CrashReport.install()

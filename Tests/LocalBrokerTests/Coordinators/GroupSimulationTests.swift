@@ -1,5 +1,4 @@
 import OrchestraCore
-import OrchestraSeededRandom
 import Testing
 
 @testable import OrchestraLocalBroker

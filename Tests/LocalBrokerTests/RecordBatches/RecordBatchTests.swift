@@ -1,5 +1,5 @@
 import NIOCore
-import OrchestraSeededRandom
+import OrchestraCore
 import Testing
 
 @testable import OrchestraLocalBroker
