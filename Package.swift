@@ -122,7 +122,7 @@ let package = Package(
             "WebSocket", ["OrchestraCore", "OrchestraTLS", crypto, nio, nioPosix, nioWebSocket],
             path: "Sources/Support/WebSocket"),
         module(
-            "EventLog", ["OrchestraCRdKafka", "OrchestraCore", deque, logging, metrics], path: "Sources/Support/Kafka"),
+            "Kafka", ["OrchestraCRdKafka", "OrchestraCore", deque, logging, metrics], path: "Sources/Support/Kafka"),
 
         // The SDK that applications are written against.
         module("Grains", ["OrchestraAvro", "OrchestraCore", "OrchestraRecords", logging], path: "Sources/SDK/Grains"),
@@ -138,7 +138,7 @@ let package = Package(
         module(
             "Agents",
             [
-                "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore", "OrchestraEventLog", "OrchestraGrains",
+                "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore", "OrchestraKafka", "OrchestraGrains",
                 "OrchestraHTTPClient", "OrchestraKernel", "OrchestraModels", "OrchestraRecords", "OrchestraWorkflows",
                 crypto, deque, lifecycle, logging, metrics, subprocess, tracing,
             ], path: "Sources/Agents", exclude: ["Kernel", "Models"]),
@@ -186,7 +186,7 @@ let package = Package(
         module(
             "Testing",
             [
-                "OrchestraAgents", "OrchestraAvro", "OrchestraCore", "OrchestraEvaluations", "OrchestraEventLog",
+                "OrchestraAgents", "OrchestraAvro", "OrchestraCore", "OrchestraEvaluations", "OrchestraKafka",
                 "OrchestraGrains", "OrchestraKernel", "OrchestraKnowledge", "OrchestraModels", "OrchestraOperations",
                 "OrchestraRecords", "OrchestraSessions", "OrchestraSilo", "OrchestraTeams", "OrchestraWorkflows",
                 logging,
@@ -203,7 +203,7 @@ let package = Package(
         module(
             "Backup",
             [
-                "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCompression", "OrchestraCore", "OrchestraEventLog",
+                "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCompression", "OrchestraCore", "OrchestraKafka",
                 "OrchestraGrains", "OrchestraPlacement", "OrchestraRecords", "OrchestraSilo", "OrchestraWorkflows",
                 crypto, logging,
             ], path: "Sources/Silo/Backup"),
@@ -218,7 +218,7 @@ let package = Package(
         module(
             "Silo",
             [
-                "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCompression", "OrchestraCore", "OrchestraEventLog",
+                "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCompression", "OrchestraCore", "OrchestraKafka",
                 "OrchestraGrains", "OrchestraPlacement", "OrchestraRecords", "OrchestraStateStore", deque, heap,
                 lifecycle, logging, metrics,
             ], path: "Sources/Silo/Runtime"),
@@ -226,8 +226,8 @@ let package = Package(
             "Gateway",
             [
                 "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore", "OrchestraEvaluations",
-                "OrchestraEventLog", "OrchestraGrains", "OrchestraKernel", "OrchestraKnowledge", "OrchestraMarkdown",
-                "OrchestraModels", "OrchestraOperations", "OrchestraPage", "OrchestraRecords", "OrchestraSessions",
+                "OrchestraKafka", "OrchestraGrains", "OrchestraKernel", "OrchestraKnowledge", "OrchestraMarkdown",
+                "OrchestraModels", "OrchestraOperations", "OrchestraWebUI", "OrchestraRecords", "OrchestraSessions",
                 "OrchestraTLS", "OrchestraTransport", "OrchestraWebSocket", "OrchestraWorkflows", crypto, deque,
                 hummingbird, jwt, lifecycle, logging, metrics, nio, nioHTTP1,
             ], path: "Sources/Gateway/Server"),
@@ -240,7 +240,7 @@ let package = Package(
             ],
             path: "Sources/Gateway/Discord", packageAccess: false, swiftSettings: settings),
         // The web UI. Clang embeds its files in the executable.
-        .target(name: "OrchestraPage", path: "Sources/Gateway/WebUI", exclude: ["www"]),
+        .target(name: "OrchestraWebUI", path: "Sources/Gateway/WebUI", exclude: ["www"]),
 
         // The development replacements for Kafka and its schema registry.
         module(
@@ -256,7 +256,7 @@ let package = Package(
             "Node",
             [
                 "OrchestraAgentFiles", "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry",
-                "OrchestraBlobStores", "OrchestraCore", "OrchestraDiscord", "OrchestraEvaluations", "OrchestraEventLog",
+                "OrchestraBlobStores", "OrchestraCore", "OrchestraDiscord", "OrchestraEvaluations", "OrchestraKafka",
                 "OrchestraGateway", "OrchestraGrains", "OrchestraHTTPClient", "OrchestraKernel", "OrchestraKnowledge",
                 "OrchestraMembership", "OrchestraMembershipNetwork", "OrchestraModels", "OrchestraOperations",
                 "OrchestraPlacement", "OrchestraRecords", "OrchestraSessions", "OrchestraSilo", "OrchestraTLS",
@@ -267,7 +267,7 @@ let package = Package(
             "CLI",
             [
                 "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraBackup", "OrchestraBlobStores",
-                "OrchestraClient", "OrchestraCore", "OrchestraEvaluations", "OrchestraEventLog", "OrchestraGateway",
+                "OrchestraClient", "OrchestraCore", "OrchestraEvaluations", "OrchestraKafka", "OrchestraGateway",
                 "OrchestraGrains", "OrchestraHTTPClient", "OrchestraKernel", "OrchestraKnowledge",
                 "OrchestraMembershipNetwork", "OrchestraModels", "OrchestraNode", "OrchestraOperations",
                 "OrchestraSilo", "OrchestraTLS", "OrchestraTransport", "OrchestraWorkflows", localBroker,
@@ -307,7 +307,7 @@ let package = Package(
         module(
             "OwnershipSimulation",
             [
-                "OrchestraAvro", "OrchestraCore", "OrchestraEventLog", "OrchestraGrains", "OrchestraMembership",
+                "OrchestraAvro", "OrchestraCore", "OrchestraKafka", "OrchestraGrains", "OrchestraMembership",
                 "OrchestraPlacement", "OrchestraRecords", "OrchestraSilo",
                 "OrchestraSimulation", logging,
             ], path: "Tests/OwnershipSimulation"),
@@ -349,7 +349,7 @@ let package = Package(
         tests(
             "EventLogTests",
             [
-                "OrchestraCRdKafka", "OrchestraCore", "OrchestraEventLog", "OrchestraLocalBroker", coreMetrics, logging,
+                "OrchestraCRdKafka", "OrchestraCore", "OrchestraKafka", "OrchestraLocalBroker", coreMetrics, logging,
                 metricsTestKit,
             ]),
         tests(
@@ -381,7 +381,7 @@ let package = Package(
         tests(
             "SiloTests",
             [
-                "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore", "OrchestraEventLog", "OrchestraGrains",
+                "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore", "OrchestraKafka", "OrchestraGrains",
                 "OrchestraHTTPClient", "OrchestraLocalBroker", "OrchestraLocalRegistry", "OrchestraPlacement",
                 "OrchestraRecords", "OrchestraSilo", "OrchestraTesting", "OrchestraWorkflows",
                 deque, grdb, lifecycle, logging,
@@ -396,7 +396,7 @@ let package = Package(
             "AgentsTests",
             [
                 "OrchestraAgentFiles", "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore",
-                "OrchestraEventLog", "OrchestraGrains", "OrchestraHTTPClient", "OrchestraKernel",
+                "OrchestraKafka", "OrchestraGrains", "OrchestraHTTPClient", "OrchestraKernel",
                 "OrchestraLocalBroker", "OrchestraLocalRegistry", "OrchestraModels", "OrchestraRecords", "OrchestraSilo", "OrchestraWorkflows", lifecycle, logging, metricsTestKit, nio,
                 nioPosix,
             ]),
@@ -404,7 +404,7 @@ let package = Package(
             "GatewayTests",
             [
                 "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCOpenSSL",
-                "OrchestraCertificates", "OrchestraCore", "OrchestraEventLog", "OrchestraGateway", "OrchestraGrains",
+                "OrchestraCertificates", "OrchestraCore", "OrchestraKafka", "OrchestraGateway", "OrchestraGrains",
                 "OrchestraHTTPClient", "OrchestraLocalBroker", "OrchestraLocalRegistry", "OrchestraModels",
                 "OrchestraRecords", "OrchestraSilo", "OrchestraTLS", "OrchestraTesting",
                 "OrchestraTransport", "OrchestraWorkflows", crypto, hummingbird, lifecycle, logging, nio, nioEmbedded,

@@ -1,5 +1,5 @@
 import OrchestraCore
-import OrchestraEventLog
+import OrchestraKafka
 import Testing
 
 /// Tests that need a real broker: transaction visibility, fencing, restarts and rebalances.
@@ -10,8 +10,8 @@ struct BrokerTests {
 
     private func batch(_ values: String...) -> [ProducerRecord] { values.map { .text($0, to: "t") } }
 
-    private func failure(_ producer: TransactionalProducer, _ batch: [ProducerRecord]) async -> EventLogError? {
-        await #expect(throws: EventLogError.self) { try await producer.commit(batch) }
+    private func failure(_ producer: TransactionalProducer, _ batch: [ProducerRecord]) async -> KafkaError? {
+        await #expect(throws: KafkaError.self) { try await producer.commit(batch) }
     }
 
     /// Returns the text of every record up to the current end of the partition.
@@ -40,7 +40,7 @@ struct BrokerTests {
             let counts = try await admin.partitionCounts(of: ["t", "c", "missing"], timeout: .seconds(10))
             #expect(counts == ["t": 4, "c": 2])
             let bad = TopicSpecification(name: "b", partitions: 1, configuration: ["cleanup.policy": "nonsense"])
-            let error = await #expect(throws: EventLogError.self) {
+            let error = await #expect(throws: KafkaError.self) {
                 try await admin.create([bad], timeout: .seconds(10))
             }
             #expect(error?.kind == .badConfiguration)
@@ -48,7 +48,7 @@ struct BrokerTests {
             for _ in 0..<3 { _ = try await producer.send(.text("x", to: "t")) }
             let (low, high) = try await admin.watermarks(of: partition, timeout: .seconds(10))
             #expect((low, high) == (0, 3))
-            let unknown = await #expect(throws: EventLogError.self) {
+            let unknown = await #expect(throws: KafkaError.self) {
                 _ = try await admin.watermarks(of: TopicPartition(topic: "missing", partition: 0), timeout: .seconds(3))
             }
             #expect([.unknownTopic, .timedOut].contains(unknown?.kind))
@@ -68,7 +68,7 @@ struct BrokerTests {
             #expect(own == ["delete.retention.ms": "123456", "cleanup.policy": "compact"])
             let defaults = try await admin.configuration(of: "t", names, timeout: .seconds(10))
             #expect(defaults == ["delete.retention.ms": "86400000", "cleanup.policy": "delete"])
-            let unknown = await #expect(throws: EventLogError.self) {
+            let unknown = await #expect(throws: KafkaError.self) {
                 _ = try await admin.configuration(of: "missing", names, timeout: .seconds(10))
             }
             #expect(unknown?.kind == .unknownTopic)

@@ -1,11 +1,11 @@
 import Testing
 
-@testable import OrchestraEventLog
+@testable import OrchestraKafka
 
 struct ClientConfigurationTests {
-    private func failure(_ properties: [String: String], servers: String = "127.0.0.1:1") -> EventLogError? {
+    private func failure(_ properties: [String: String], servers: String = "127.0.0.1:1") -> KafkaError? {
         let configuration = KafkaConfiguration(bootstrapServers: servers, clientID: "c", properties: properties)
-        return #expect(throws: EventLogError.self) { _ = try Producer(configuration, logger: quiet) }
+        return #expect(throws: KafkaError.self) { _ = try Producer(configuration, logger: quiet) }
     }
 
     @Test func errorNamesUnknownProperty() {

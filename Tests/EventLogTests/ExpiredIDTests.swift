@@ -2,7 +2,7 @@ import OrchestraCRdKafka
 import OrchestraCore
 import Testing
 
-@testable import OrchestraEventLog
+@testable import OrchestraKafka
 
 /// A producer whose transactional id has expired counts as fenced.
 @Suite(.timeLimit(.minutes(1))) struct ExpiredIDTests {
@@ -17,7 +17,7 @@ import Testing
         var machine = machine(failingIn: .committing)
         let failure = CallFailure(code: RD_KAFKA_RESP_ERR_INVALID_PRODUCER_ID_MAPPING, message: "", requiresAbort: true)
         // A delivery report may give a different cause.
-        let cause = EventLogError(code: RD_KAFKA_RESP_ERR__MSG_TIMED_OUT, context: "test")
+        let cause = KafkaError(code: RD_KAFKA_RESP_ERR__MSG_TIMED_OUT, context: "test")
         guard case .stop(let error) = machine.failed(failure, error: cause, canRetry: true, allDelivered: allDelivered)
         else {
             Issue.record("The producer must stop.")
@@ -28,8 +28,8 @@ import Testing
     }
 
     @Test func anAbortSucceedsOnlyIfTheProducerIDStaysTheSame() {
-        let cause = EventLogError(kind: .abortable, name: "_TIMED_OUT", message: "test")
-        let cases: [(before: Int64?, after: Int64?, kind: EventLogError.Kind)] = [
+        let cause = KafkaError(kind: .abortable, name: "_TIMED_OUT", message: "test")
+        let cases: [(before: Int64?, after: Int64?, kind: KafkaError.Kind)] = [
             (7, 7, .abortable), (7, 8, .fenced), (7, nil, .fenced), (nil, nil, .fenced),
         ]
         for (before, after, kind) in cases {
@@ -51,7 +51,7 @@ import Testing
             try await Task.sleep(for: .seconds(2))
             var names: [String?] = []
             for _ in 0..<2 {
-                let error = await #expect(throws: EventLogError.self) { try await zombie.commit([.text("x", to: "t")]) }
+                let error = await #expect(throws: KafkaError.self) { try await zombie.commit([.text("x", to: "t")]) }
                 #expect(error?.kind == .fenced)
                 names.append(error?.name)
             }
@@ -73,7 +73,7 @@ import Testing
             try await Task.sleep(for: .seconds(2))
             // The second record never fits into the queue, which hides the broker's response to the first.
             let batch: [ProducerRecord] = [.text("x", to: "t"), .text(String(repeating: "x", count: 4_000), to: "t")]
-            let error = await #expect(throws: EventLogError.self) { try await producer.commit(batch) }
+            let error = await #expect(throws: KafkaError.self) { try await producer.commit(batch) }
             #expect(error?.kind == .fenced, "\(String(describing: error))")
             #expect(!producer.isUsable)
             await producer.close()
@@ -87,11 +87,11 @@ import Testing
             let producer = try TransactionalProducer(await broker.configuration(), transactionalID: "a", logger: quiet)
             try await producer.initialize(timeout: .seconds(10))
             let large = ProducerRecord.text(String(repeating: "x", count: 4_000), to: "t")
-            let error = await #expect(throws: EventLogError.self) { try await producer.commit([large]) }
+            let error = await #expect(throws: KafkaError.self) { try await producer.commit([large]) }
             #expect(error?.kind == .tooLarge)
             // The rejected record leaves a gap in the sequence numbers. This abort bumps the epoch and keeps the
             // producer id.
-            let gap = await #expect(throws: EventLogError.self) { try await producer.commit([.text("x", to: "t")]) }
+            let gap = await #expect(throws: KafkaError.self) { try await producer.commit([.text("x", to: "t")]) }
             #expect(gap?.kind == .abortable)
             try await producer.commit([.text("x", to: "t")])
             await producer.close()

@@ -1,5 +1,5 @@
 import OrchestraCRdKafka
-import OrchestraEventLog
+import OrchestraKafka
 import Synchronization
 import Testing
 
@@ -75,7 +75,7 @@ struct GroupConsumerTests {
         cluster.createTopic("t", partitions: 1)
         cluster.failNext(1, requests: .findCoordinator, with: RD_KAFKA_RESP_ERR_GROUP_AUTHORIZATION_FAILED)
         let consumer = try member(cluster)
-        let error = await #expect(throws: EventLogError.self) {
+        let error = await #expect(throws: KafkaError.self) {
             while true { _ = try await consumer.next(maximumRecords: 1) }
         }
         #expect(error?.isForbidden == true, "\(String(describing: error))")
@@ -88,13 +88,13 @@ struct GroupConsumerTests {
         let consumer = try member(cluster)
         let reader = Task { while true { _ = try await consumer.next(maximumRecords: 1) } }
         reader.cancel()
-        let error = await #expect(throws: EventLogError.self) { try await reader.value }
+        let error = await #expect(throws: KafkaError.self) { try await reader.value }
         #expect(error?.kind == .closed)
         let other = Task { while true { _ = try await consumer.next(maximumRecords: 1) } }
         await consumer.close()
-        let closed = await #expect(throws: EventLogError.self) { try await other.value }
+        let closed = await #expect(throws: KafkaError.self) { try await other.value }
         #expect(closed?.kind == .closed)
-        let commit = await #expect(throws: EventLogError.self) {
+        let commit = await #expect(throws: KafkaError.self) {
             try await consumer.commit([TopicPartition(topic: "t", partition: 0): 1])
         }
         #expect(commit?.kind == .closed)

@@ -1,4 +1,4 @@
-import OrchestraEventLog
+import OrchestraKafka
 import Testing
 
 /// Tests with an unavailable group coordinator. `BrokerTests` checks that a group starts at the written offsets.
@@ -6,8 +6,8 @@ import Testing
 struct GroupOffsetWriterTests {
     private let offsets = [TopicPartition(topic: "t", partition: 0): Int64(1)]
 
-    private func failure(_ writer: GroupOffsetWriter) async -> EventLogError.Kind? {
-        await #expect(throws: EventLogError.self) { try await writer.commit(offsets, timeout: .seconds(1)) }?.kind
+    private func failure(_ writer: GroupOffsetWriter) async -> KafkaError.Kind? {
+        await #expect(throws: KafkaError.self) { try await writer.commit(offsets, timeout: .seconds(1)) }?.kind
     }
 
     @Test func commitsTimeOutUntilCoordinatorRecovers() async throws {

@@ -2,7 +2,7 @@ import Foundation
 import Logging
 import OrchestraCRdKafka
 import OrchestraCore
-import OrchestraEventLog
+import OrchestraKafka
 import Synchronization
 import Testing
 

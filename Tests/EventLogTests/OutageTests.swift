@@ -3,7 +3,7 @@ import OrchestraCore
 import Synchronization
 import Testing
 
-@testable import OrchestraEventLog
+@testable import OrchestraKafka
 
 @Suite struct OutageStateTests {
     private let start = ContinuousClock.now
@@ -94,7 +94,7 @@ import Testing
             _ = try await member.next(maximumRecords: 1)
             lines.clear()
             try await broker.stop()
-            let failure = await #expect(throws: EventLogError.self) {
+            let failure = await #expect(throws: KafkaError.self) {
                 try await transactions.commit([.text("y", to: "t")])
             }
             #expect(failure?.isAlreadyLogged == true)

@@ -2,7 +2,7 @@ import OrchestraCRdKafka
 import OrchestraCore
 import Testing
 
-@testable import OrchestraEventLog
+@testable import OrchestraKafka
 
 @Suite(.timeLimit(.minutes(1)))
 struct ProducerTests {
@@ -95,7 +95,7 @@ struct ProducerTests {
         let producer = try Producer(
             cluster.configuration(properties: ["message.max.bytes": "2000"]), logger: quiet)
         let record = ProducerRecord(topic: "t", partition: 0, key: nil, value: Bytes(repeating: 7, count: 5000))
-        let error = await #expect(throws: EventLogError.self) { _ = try await producer.send(record) }
+        let error = await #expect(throws: KafkaError.self) { _ = try await producer.send(record) }
         #expect(error?.kind == .tooLarge)
         #expect(error?.message.contains("5000 bytes for t[0]") == true)
         await producer.close(timeout: .seconds(5))
@@ -105,7 +105,7 @@ struct ProducerTests {
         let cluster = try MockCluster()
         cluster.createTopic("t", partitions: 1)
         let producer = try Producer(cluster.configuration(), logger: quiet)
-        let error = await #expect(throws: EventLogError.self) {
+        let error = await #expect(throws: KafkaError.self) {
             _ = try await producer.send(.text("x", to: "t", 5))
         }
         #expect(error?.kind == .unknownTopic)
@@ -142,9 +142,9 @@ struct ProducerTests {
         let sending = Task { await producer.send([.text("x", to: "t")]) }
         await Task.yield()
         await producer.close(timeout: .milliseconds(200))
-        let error = await #expect(throws: EventLogError.self) { _ = try await sending.value[0].get() }
+        let error = await #expect(throws: KafkaError.self) { _ = try await sending.value[0].get() }
         #expect([.closed, .outcomeUnknown].contains(error?.kind))
-        let late = await #expect(throws: EventLogError.self) { _ = try await producer.send(.text("y", to: "t")) }
+        let late = await #expect(throws: KafkaError.self) { _ = try await producer.send(.text("y", to: "t")) }
         #expect(late?.kind == .closed)
     }
 
@@ -152,7 +152,7 @@ struct ProducerTests {
         let configuration = KafkaConfiguration(
             bootstrapServers: "127.0.0.1:1", clientID: "test", properties: ["message.timeout.ms": "300"])
         let producer = try Producer(configuration, logger: quiet)
-        let error = await #expect(throws: EventLogError.self) {
+        let error = await #expect(throws: KafkaError.self) {
             _ = try await producer.send(.text("x", to: "t"))
         }
         #expect(error?.kind == .timedOut)

@@ -1,6 +1,6 @@
 import OrchestraCRdKafka
 import OrchestraCore
-import OrchestraEventLog
+import OrchestraKafka
 import Testing
 
 @Suite(.timeLimit(.minutes(1)))
@@ -69,7 +69,7 @@ struct RecordStreamTests {
         let consumer = try PartitionConsumer(cluster.configuration(), isolation: .readCommitted, logger: quiet)
         let stream = try await consumer.open([partition: .offset(1000)])
         for _ in 0..<2 {
-            let error = await #expect(throws: EventLogError.self) { _ = try await stream.records(1) }
+            let error = await #expect(throws: KafkaError.self) { _ = try await stream.records(1) }
             #expect(error?.kind == .offsetOutOfRange)
             #expect(error?.message.contains("t[0]") == true)
         }
@@ -86,7 +86,7 @@ struct RecordStreamTests {
         let consumer = try PartitionConsumer(
             cluster.configuration(properties: ["allow.auto.create.topics": "false"]), isolation: .readCommitted,
             logger: quiet)
-        let error = await #expect(throws: EventLogError.self) {
+        let error = await #expect(throws: KafkaError.self) {
             _ = try await consumer.open([TopicPartition(topic: "t", partition: 7): .beginning])
         }
         #expect(error?.kind == .unknownTopic)
@@ -100,7 +100,7 @@ struct RecordStreamTests {
         try await fill(cluster, 3)
         let consumer = try PartitionConsumer(cluster.configuration(), isolation: .readCommitted, logger: quiet)
         let first = try await consumer.open([partition: .beginning])
-        let error = await #expect(throws: EventLogError.self) { _ = try await consumer.open([partition: .beginning]) }
+        let error = await #expect(throws: KafkaError.self) { _ = try await consumer.open([partition: .beginning]) }
         #expect(error?.kind == .retriable)
         await first.close()
         // Every reopened stream delivers all records.
@@ -108,7 +108,7 @@ struct RecordStreamTests {
             let stream = try await consumer.open([partition: .beginning])
             #expect(try await stream.records(3).map(\.offset) == [0, 1, 2])
             await stream.close()
-            await #expect(throws: EventLogError.self) { _ = try await stream.next(maximumRecords: 1) }
+            await #expect(throws: KafkaError.self) { _ = try await stream.next(maximumRecords: 1) }
         }
         await consumer.close()
     }
@@ -123,7 +123,7 @@ struct RecordStreamTests {
             let reader = Task { try await stream.next(maximumRecords: 10) }
             await Task.yield()
             reader.cancel()
-            let error = await #expect(throws: EventLogError.self) { _ = try await reader.value }
+            let error = await #expect(throws: KafkaError.self) { _ = try await reader.value }
             #expect(error?.kind == .closed)
         }
         try await fill(cluster, 1)
@@ -138,9 +138,9 @@ struct RecordStreamTests {
         let stream = try await consumer.open([partition: .beginning])
         let reader = Task { try await stream.records(1) }
         await consumer.close()
-        let error = await #expect(throws: EventLogError.self) { _ = try await reader.value }
+        let error = await #expect(throws: KafkaError.self) { _ = try await reader.value }
         #expect(error?.kind == .closed)
-        let late = await #expect(throws: EventLogError.self) { _ = try await consumer.open([:]) }
+        let late = await #expect(throws: KafkaError.self) { _ = try await consumer.open([:]) }
         #expect(late?.kind == .closed)
     }
 

@@ -1,5 +1,5 @@
 import OrchestraCore
-import OrchestraEventLog
+import OrchestraKafka
 import Testing
 
 /// Two Orchestra clusters on one broker use the same logical names for topics, groups and transactional ids, but share

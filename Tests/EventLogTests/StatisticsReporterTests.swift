@@ -2,7 +2,7 @@ import CoreMetrics
 import MetricsTestKit
 import Testing
 
-@testable import OrchestraEventLog
+@testable import OrchestraKafka
 
 struct StatisticsReporterTests {
     private func report(_ reporter: StatisticsReporter, _ json: String) {

@@ -1,6 +1,6 @@
 import Foundation
 import Logging
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraLocalBroker
 import Testing
 

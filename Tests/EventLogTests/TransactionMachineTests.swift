@@ -1,7 +1,7 @@
 import OrchestraCRdKafka
 import Testing
 
-@testable import OrchestraEventLog
+@testable import OrchestraKafka
 
 struct TransactionMachineTests {
     private let fenced = CallFailure(code: RD_KAFKA_RESP_ERR__FENCED, message: "fenced", isFatal: true)
@@ -19,8 +19,8 @@ struct TransactionMachineTests {
     /// Passes a failure to a state machine. Returns the kind of the resulting error, or `nil` if the call is retried.
     private func report(
         _ machine: inout TransactionMachine, _ failure: CallFailure, canRetry: Bool = true, allDelivered: Bool = true
-    ) -> EventLogError.Kind? {
-        let error = EventLogError(code: failure.code, context: "test")
+    ) -> KafkaError.Kind? {
+        let error = KafkaError(code: failure.code, context: "test")
         switch machine.failed(failure, error: error, canRetry: canRetry, allDelivered: allDelivered) {
         case .retry: return nil
         case .abort(let error): return error.kind

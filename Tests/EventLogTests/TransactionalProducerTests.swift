@@ -1,6 +1,6 @@
 import OrchestraCRdKafka
 import OrchestraCore
-import OrchestraEventLog
+import OrchestraKafka
 import Testing
 
 /// Tests that inject errors with librdkafka's mock cluster. Visibility and fencing need a real broker.
@@ -14,8 +14,8 @@ struct TransactionalProducerTests {
 
     private func batch(_ values: String...) -> [ProducerRecord] { values.map { .text($0, to: "t") } }
 
-    private func failure(_ producer: TransactionalProducer, _ batch: [ProducerRecord]) async -> EventLogError? {
-        await #expect(throws: EventLogError.self) { try await producer.commit(batch) }
+    private func failure(_ producer: TransactionalProducer, _ batch: [ProducerRecord]) async -> KafkaError? {
+        await #expect(throws: KafkaError.self) { try await producer.commit(batch) }
     }
 
     @Test func commitsBatchesSequentially() async throws {
@@ -76,7 +76,7 @@ struct TransactionalProducerTests {
         let cluster = try MockCluster()
         let producer = try producer(cluster)
         cluster.failNext(1, requests: request, with: RD_KAFKA_RESP_ERR_TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
-        let error = await #expect(throws: EventLogError.self) { try await producer.initialize(timeout: .seconds(10)) }
+        let error = await #expect(throws: KafkaError.self) { try await producer.initialize(timeout: .seconds(10)) }
         #expect(error?.kind == .fatal && error?.isForbidden == true, "\(String(describing: error))")
         #expect(error?.nextStep?.contains("Write on the transactional id") == true)
         await producer.close()
@@ -133,7 +133,7 @@ struct TransactionalProducerTests {
         let configuration = KafkaConfiguration(bootstrapServers: "127.0.0.1:1", clientID: "test")
         let producer = try TransactionalProducer(configuration, transactionalID: "x", logger: quiet)
         for _ in 0..<2 {
-            let error = await #expect(throws: EventLogError.self) {
+            let error = await #expect(throws: KafkaError.self) {
                 try await producer.initialize(timeout: .milliseconds(300))
             }
             #expect(error?.kind == .timedOut)

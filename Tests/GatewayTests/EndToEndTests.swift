@@ -1,8 +1,8 @@
 import Foundation
 import OrchestraAvro
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraHTTPClient
+import OrchestraKafka
 import OrchestraLocalBroker
 import OrchestraLocalRegistry
 import OrchestraRecords

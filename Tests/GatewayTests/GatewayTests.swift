@@ -1,6 +1,6 @@
 import Logging
 import OrchestraCore
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraSilo
 import ServiceLifecycle
 import Synchronization

@@ -3,7 +3,7 @@ import HTTPTypes
 import Hummingbird
 import NIOCore
 import NIOEmbedded
-import OrchestraEventLog
+import OrchestraKafka
 import Synchronization
 
 @testable import OrchestraGateway

@@ -2,7 +2,7 @@ import Foundation
 import Logging
 import NIOCore
 import NIOPosix
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraRecords
 import OrchestraTLS
 import ServiceLifecycle

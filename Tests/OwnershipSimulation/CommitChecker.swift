@@ -1,5 +1,5 @@
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 import OrchestraRecords
 import OrchestraSilo
 

@@ -1,6 +1,6 @@
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 import OrchestraMembership
 import OrchestraSilo
 
@@ -21,7 +21,7 @@ final class ModelProducer: TransactionSink, @unchecked Sendable {
         (self.id, self.host, self.kafka) = (id, host, kafka)
     }
 
-    func initialize(timeout: Duration) async throws(EventLogError) {
+    func initialize(timeout: Duration) async throws(KafkaError) {
         if phase == .ready { return }
         guard phase == .created else { throw stateError }
         let deadline = host.world.time + timeout.microseconds
@@ -37,11 +37,11 @@ final class ModelProducer: TransactionSink, @unchecked Sendable {
             }
             try? await host.sleep(.milliseconds(20))
         }
-        throw EventLogError(
+        throw KafkaError(
             kind: host.isDead ? .closed : .timedOut, name: "_TIMED_OUT", message: "Initialization timed out.")
     }
 
-    func commit(_ batch: TransactionBatch) async throws(EventLogError) {
+    func commit(_ batch: TransactionBatch) async throws(KafkaError) {
         guard !batch.records.isEmpty else { return }
         guard phase == .ready, !host.isDead else { throw stateError }
         number += 1
@@ -56,16 +56,16 @@ final class ModelProducer: TransactionSink, @unchecked Sendable {
         case .done: return
         case .fenced, .expired:
             phase = .fenced
-            throw EventLogError(kind: .outcomeUnknown, name: "_FENCED", message: "Fenced during a commit.")
+            throw KafkaError(kind: .outcomeUnknown, name: "_FENCED", message: "Fenced during a commit.")
         default:
             phase = .fatal
-            throw EventLogError(kind: .outcomeUnknown, name: "_TIMED_OUT", message: "The commit timed out.")
+            throw KafkaError(kind: .outcomeUnknown, name: "_TIMED_OUT", message: "The commit timed out.")
         }
     }
 
     func close() async { phase = .closed }
 
-    private func append(_ records: [ProducerRecord], _ part: Int, _ deadline: Int64) async throws(EventLogError) {
+    private func append(_ records: [ProducerRecord], _ part: Int, _ deadline: Int64) async throws(KafkaError) {
         let (id, epoch, number) = (id, epoch, number)
         while true {
             let answer = await kafka.request(from: host, until: deadline) {
@@ -76,7 +76,7 @@ final class ModelProducer: TransactionSink, @unchecked Sendable {
             case .expired where kafka.producersReviveExpiredIDs:
                 phase = .created
                 try await initialize(timeout: .seconds(10))
-                throw EventLogError(kind: .abortable, name: "INVALID_PRODUCER_ID_MAPPING", message: "Aborted.")
+                throw KafkaError(kind: .abortable, name: "INVALID_PRODUCER_ID_MAPPING", message: "Aborted.")
             case .fenced, .expired:
                 phase = .fenced
                 throw stateError
@@ -87,15 +87,15 @@ final class ModelProducer: TransactionSink, @unchecked Sendable {
         }
     }
 
-    private func abort(_ name: String) async throws(EventLogError) {
+    private func abort(_ name: String) async throws(KafkaError) {
         switch await end(commit: false, host.world.time + kafka.transactionTimeout) {
-        case .done: throw EventLogError(kind: .abortable, name: name, message: "Aborted.")
+        case .done: throw KafkaError(kind: .abortable, name: name, message: "Aborted.")
         case .fenced, .expired:
             phase = .fenced
             throw stateError
         default:
             phase = .fatal
-            throw EventLogError(kind: .fatal, name: name, message: "The abort timed out.")
+            throw KafkaError(kind: .fatal, name: name, message: "The abort timed out.")
         }
     }
 
@@ -106,13 +106,13 @@ final class ModelProducer: TransactionSink, @unchecked Sendable {
         }
     }
 
-    private var stateError: EventLogError {
+    private var stateError: KafkaError {
         switch phase {
-        case _ where host.isDead: EventLogError(kind: .closed, name: "_DESTROY", message: "The process has exited.")
-        case .created, .ready: EventLogError(kind: .retriable, name: "_STATE", message: "Not initialized.")
-        case .fenced: EventLogError(kind: .fenced, name: "_FENCED", message: "A newer producer has the id.")
-        case .fatal: EventLogError(kind: .fatal, name: "_FATAL", message: "The producer has failed.")
-        case .closed: EventLogError(kind: .closed, name: "_DESTROY", message: "The producer is closed.")
+        case _ where host.isDead: KafkaError(kind: .closed, name: "_DESTROY", message: "The process has exited.")
+        case .created, .ready: KafkaError(kind: .retriable, name: "_STATE", message: "Not initialized.")
+        case .fenced: KafkaError(kind: .fenced, name: "_FENCED", message: "A newer producer has the id.")
+        case .fatal: KafkaError(kind: .fatal, name: "_FATAL", message: "The producer has failed.")
+        case .closed: KafkaError(kind: .closed, name: "_DESTROY", message: "The producer is closed.")
         }
     }
 }
@@ -146,7 +146,7 @@ final class ModelRecordSource: RecordSource, @unchecked Sendable {
         self.onClose = onClose
     }
 
-    func next(maximumRecords: Int) async throws(EventLogError) -> [RecordStreamEvent] {
+    func next(maximumRecords: Int) async throws(KafkaError) -> [RecordStreamEvent] {
         while !Task.isCancelled, !isClosed, !host.isDead {
             let events = kafka.reaches(host) ? fetch(maximumRecords) : []
             if !events.isEmpty { return events }
@@ -154,7 +154,7 @@ final class ModelRecordSource: RecordSource, @unchecked Sendable {
             for reading in readings { kafka.wait(wait, for: reading.partition, isCommitted: isCommitted) }
             await wait.value(ifCancelled: ())
         }
-        throw EventLogError(kind: .closed, name: "_DESTROY", message: "The consumer is closed.")
+        throw KafkaError(kind: .closed, name: "_DESTROY", message: "The consumer is closed.")
     }
 
     private func fetch(_ maximum: Int) -> [RecordStreamEvent] {
@@ -208,50 +208,50 @@ final class ModelLog: SiloLog, @unchecked Sendable {
         (self.kafka, self.host, self.partitionCount) = (kafka, host, partitionCount)
     }
 
-    func create(_ topics: [TopicSpecification]) async throws(EventLogError) {
+    func create(_ topics: [TopicSpecification]) async throws(KafkaError) {
         let answer: Bool? = await kafka.request(from: host, until: host.world.time + 5_000_000) { _ in true }
         if answer == nil { throw timeoutError }
     }
 
-    func partitionCounts(of topics: [String]) async throws(EventLogError) -> [String: Int32] {
+    func partitionCounts(of topics: [String]) async throws(KafkaError) -> [String: Int32] {
         var counts: [String: Int32] = [:]
         for topic in topics { counts[topic] = topic == Topics.silos ? 1 : partitionCount }
         return counts
     }
 
-    func replication() async throws(EventLogError) -> Replication { Replication(brokers: 1, replicationFactors: [:]) }
+    func replication() async throws(KafkaError) -> Replication { Replication(brokers: 1, replicationFactors: [:]) }
 
     /// Returns no settings, because the model does not compact topics.
-    func configuration(of topic: String, _ names: Set<String>) async throws(EventLogError) -> [String: String] { [:] }
+    func configuration(of topic: String, _ names: Set<String>) async throws(KafkaError) -> [String: String] { [:] }
 
-    func makeProducer(_ transactionalID: String) throws(EventLogError) -> any TransactionSink {
+    func makeProducer(_ transactionalID: String) throws(KafkaError) -> any TransactionSink {
         ModelProducer(transactionalID, on: host, kafka)
     }
 
-    func openHeartbeats() async throws(EventLogError) -> any RecordSource {
+    func openHeartbeats() async throws(KafkaError) -> any RecordSource {
         ModelRecordSource([TopicPartition(topic: Topics.silos, partition: 0): 0], isCommitted: false, on: host, kafka)
     }
 
     /// Does nothing, because only external tools read the group's offsets.
-    func commitOffsets(_ offsets: [TopicPartition: Int64]) async throws(EventLogError) {}
+    func commitOffsets(_ offsets: [TopicPartition: Int64]) async throws(KafkaError) {}
 
-    func openChangelog(of partition: Int32, at offset: Int64) async throws(EventLogError) -> any RecordSource {
+    func openChangelog(of partition: Int32, at offset: Int64) async throws(KafkaError) -> any RecordSource {
         try open([TopicPartition(topic: Topics.state, partition: partition): offset])
     }
 
-    func openInputs(at offsets: [TopicPartition: Int64]) async throws(EventLogError) -> any RecordSource {
+    func openInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource {
         try open(offsets)
     }
 
-    func watermarks(of place: TopicPartition) async throws(EventLogError) -> (low: Int64, high: Int64) {
+    func watermarks(of place: TopicPartition) async throws(KafkaError) -> (low: Int64, high: Int64) {
         (0, try await end(of: place))
     }
 
     func close() async {}
 
-    private func open(_ positions: [TopicPartition: Int64]) throws(EventLogError) -> any RecordSource {
+    private func open(_ positions: [TopicPartition: Int64]) throws(KafkaError) -> any RecordSource {
         guard open.isDisjoint(with: positions.keys) else {
-            throw EventLogError(
+            throw KafkaError(
                 kind: .retriable, name: "_CONFLICT", message: "Already open: \(positions.keys.sorted())")
         }
         open.formUnion(positions.keys)
@@ -260,13 +260,13 @@ final class ModelLog: SiloLog, @unchecked Sendable {
         }
     }
 
-    private func end(of place: TopicPartition) async throws(EventLogError) -> Int64 {
+    private func end(of place: TopicPartition) async throws(KafkaError) -> Int64 {
         let end = await kafka.request(from: host, until: host.world.time + 10_000_000) { $0.partition(place).end }
         guard let end else { throw timeoutError }
         return end
     }
 
-    private var timeoutError: EventLogError {
-        EventLogError(kind: host.isDead ? .closed : .timedOut, name: "_TIMED_OUT", message: "Kafka did not respond.")
+    private var timeoutError: KafkaError {
+        KafkaError(kind: host.isDead ? .closed : .timedOut, name: "_TIMED_OUT", message: "Kafka did not respond.")
     }
 }

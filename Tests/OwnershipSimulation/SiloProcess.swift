@@ -1,8 +1,8 @@
 import Logging
 import OrchestraAvro
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 import OrchestraMembership
 import OrchestraRecords
 import OrchestraSilo

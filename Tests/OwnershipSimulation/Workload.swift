@@ -1,6 +1,6 @@
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 import OrchestraMembership
 import OrchestraPlacement
 import OrchestraRecords

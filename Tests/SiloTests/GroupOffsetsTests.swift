@@ -1,5 +1,5 @@
 import Logging
-import OrchestraEventLog
+import OrchestraKafka
 import Testing
 
 @testable import OrchestraCore
@@ -18,13 +18,13 @@ struct GroupOffsetsTests {
         logger.logLevel = .critical
         let (told, failures) = (told, failures)
         return GroupOffsets(interval: interval, clocks: .system, logger: logger, on: QueueExecutor.tests) {
-            offsets throws(EventLogError) in
+            offsets throws(KafkaError) in
             let fails = failures.use { failures in
                 failures -= 1
                 return failures >= 0
             }
             if fails {
-                throw EventLogError(kind: .timedOut, name: "_TIMED_OUT", message: "the coordinator is unavailable")
+                throw KafkaError(kind: .timedOut, name: "_TIMED_OUT", message: "the coordinator is unavailable")
             }
             told.use { $0.append(offsets) }
         }

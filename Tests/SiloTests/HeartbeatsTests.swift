@@ -1,5 +1,5 @@
 import Logging
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraTesting
 import Testing
 
@@ -18,7 +18,7 @@ import Testing
         let lease = ServingLease(clocks: clock.clocks)
         let heartbeats = Heartbeats(
             configuration, sink: log.makeProducer("n"),
-            open: { () async throws(EventLogError) in throw EventLogError.closed("no reader") }, codec: codec,
+            open: { () async throws(KafkaError) in throw KafkaError.closed("no reader") }, codec: codec,
             lease: lease, logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
         log.blockCommits(true)
         let running = Task { await heartbeats.run() }

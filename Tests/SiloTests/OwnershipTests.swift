@@ -1,4 +1,4 @@
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraRecords
 import OrchestraTesting
 import Synchronization
@@ -194,7 +194,7 @@ import Testing
             bench.log.blockCommits(true)
             async let begun = code { _ = try await bench.grain("b").send(Add(amount: 1)) }
             try await eventually("the turn has run") { bench.log.blockedCommits == 1 }
-            await bench.runtime.endEpoch(EventLogError(kind: .fenced, name: "_FENCED", message: "fenced"))
+            await bench.runtime.endEpoch(KafkaError(kind: .fenced, name: "_FENCED", message: "fenced"))
             await lease.revoke()
             await lease.renew(sentAt: clock.monotonic)
             let late = await code { _ = try await bench.grain("a").query(Total(), timeout: .milliseconds(100)) }

@@ -1,4 +1,4 @@
-import OrchestraEventLog
+import OrchestraKafka
 import Testing
 
 @testable import OrchestraCore
@@ -12,8 +12,8 @@ import Testing
         .start, .assigned, .revoked, .joined, .claimed, .restored,
     ]
 
-    private func failure(_ kind: EventLogError.Kind) -> PartitionLifecycle.Event {
-        .failed(EventLogError(kind: kind, name: "_TEST", message: "failed on purpose"))
+    private func failure(_ kind: KafkaError.Kind) -> PartitionLifecycle.Event {
+        .failed(KafkaError(kind: kind, name: "_TEST", message: "failed on purpose"))
     }
 
     /// Returns a lifecycle that has handled the given events.
@@ -46,8 +46,8 @@ import Testing
         guard case .revoke = lifecycle.handle(.assigned) else { return fail(lifecycle) }
     }
 
-    @Test(arguments: [EventLogError.Kind.fenced, .outcomeUnknown, .fatal, .closed, .timedOut, .retriable])
-    func rereadsClaimsAfterFailure(kind: EventLogError.Kind) {
+    @Test(arguments: [KafkaError.Kind.fenced, .outcomeUnknown, .fatal, .closed, .timedOut, .retriable])
+    func rereadsClaimsAfterFailure(kind: KafkaError.Kind) {
         for count in 1...Self.takeover.count {
             var lifecycle = lifecycle(Self.takeover.prefix(count))
             guard case .backOff = lifecycle.handle(failure(kind)) else { return fail(lifecycle) }
@@ -72,7 +72,7 @@ import Testing
     }
 
     @Test func unrecoverableErrorStopsPartition() {
-        for kind in [EventLogError.Kind.badConfiguration, .unknownTopic] {
+        for kind in [KafkaError.Kind.badConfiguration, .unknownTopic] {
             var lifecycle = lifecycle([.start])
             guard case .close(.some) = lifecycle.handle(failure(kind)) else { return fail(lifecycle) }
             #expect(lifecycle.state == .stopped)

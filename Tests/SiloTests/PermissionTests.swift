@@ -1,5 +1,5 @@
 import Logging
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraTesting
 import Testing
 
@@ -15,41 +15,41 @@ import Testing
         var missing: Set<String> = []
         var mayWriteTransactions = true
 
-        func create(_ topics: [TopicSpecification]) async throws(EventLogError) {
-            throw EventLogError(kind: .fatal, name: "TOPIC_AUTHORIZATION_FAILED", message: "creating topics")
+        func create(_ topics: [TopicSpecification]) async throws(KafkaError) {
+            throw KafkaError(kind: .fatal, name: "TOPIC_AUTHORIZATION_FAILED", message: "creating topics")
         }
 
-        func partitionCounts(of topics: [String]) async throws(EventLogError) -> [String: Int32] {
+        func partitionCounts(of topics: [String]) async throws(KafkaError) -> [String: Int32] {
             try await log.partitionCounts(of: topics.filter { !missing.contains($0) })
         }
 
-        func makeProducer(_ transactionalID: String) throws(EventLogError) -> any TransactionSink {
+        func makeProducer(_ transactionalID: String) throws(KafkaError) -> any TransactionSink {
             mayWriteTransactions ? try log.makeProducer(transactionalID) : ForbiddenSink()
         }
 
-        func replication() async throws(EventLogError) -> Replication { try await log.replication() }
-        func configuration(of topic: String, _ names: Set<String>) async throws(EventLogError) -> [String: String] {
+        func replication() async throws(KafkaError) -> Replication { try await log.replication() }
+        func configuration(of topic: String, _ names: Set<String>) async throws(KafkaError) -> [String: String] {
             try await log.configuration(of: topic, names)
         }
-        func openHeartbeats() async throws(EventLogError) -> any RecordSource { try await log.openHeartbeats() }
-        func commitOffsets(_ offsets: [TopicPartition: Int64]) async throws(EventLogError) {}
-        func openChangelog(of partition: Int32, at offset: Int64) async throws(EventLogError) -> any RecordSource {
+        func openHeartbeats() async throws(KafkaError) -> any RecordSource { try await log.openHeartbeats() }
+        func commitOffsets(_ offsets: [TopicPartition: Int64]) async throws(KafkaError) {}
+        func openChangelog(of partition: Int32, at offset: Int64) async throws(KafkaError) -> any RecordSource {
             try await log.openChangelog(of: partition, at: offset)
         }
-        func openInputs(at offsets: [TopicPartition: Int64]) async throws(EventLogError) -> any RecordSource {
+        func openInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource {
             try await log.openInputs(at: offsets)
         }
-        func watermarks(of place: TopicPartition) async throws(EventLogError) -> (low: Int64, high: Int64) {
+        func watermarks(of place: TopicPartition) async throws(KafkaError) -> (low: Int64, high: Int64) {
             try await log.watermarks(of: place)
         }
         func close() async {}
     }
 
     private struct ForbiddenSink: TransactionSink {
-        func initialize(timeout: Duration) async throws(EventLogError) {
-            throw EventLogError(kind: .fatal, name: "TRANSACTIONAL_ID_AUTHORIZATION_FAILED", message: "initializing")
+        func initialize(timeout: Duration) async throws(KafkaError) {
+            throw KafkaError(kind: .fatal, name: "TRANSACTIONAL_ID_AUTHORIZATION_FAILED", message: "initializing")
         }
-        func commit(_ batch: TransactionBatch) async throws(EventLogError) {}
+        func commit(_ batch: TransactionBatch) async throws(KafkaError) {}
         func close() async {}
     }
 

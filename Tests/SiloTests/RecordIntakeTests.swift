@@ -1,5 +1,5 @@
 import OrchestraAvro
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraPlacement
 import OrchestraRecords
 import OrchestraTesting

@@ -1,7 +1,7 @@
 import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraPlacement
 import OrchestraRecords
 import OrchestraSilo

@@ -1,5 +1,5 @@
 import Logging
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraTesting
 import Testing
 
@@ -14,7 +14,7 @@ import Testing
         let log = MemoryLog()
         let clock = TestClock()
         let producer: SharedProducer
-        let endings = Locked<[EventLogError]>([])
+        let endings = Locked<[KafkaError]>([])
         let committed = Locked<[TransactionBatch]>([])
 
         init(linger: Duration = .zero) {
@@ -60,17 +60,17 @@ import Testing
         /// errors.
         func commitTogether(
             _ sinks: [any TransactionSink], text: (Int) -> String = { _ in "x" }, release: () -> Void = {}
-        ) async throws -> [EventLogError.Kind?] {
+        ) async throws -> [KafkaError.Kind?] {
             log.blockCommits(true)
             let blocker = try await sink()
             async let first: Void = blocker.commit(batch(99))
             try await eventually("a transaction has begun") { self.log.blockedCommits == 1 }
-            let outcomes = Locked<[Int: EventLogError.Kind?]>([:])
+            let outcomes = Locked<[Int: KafkaError.Kind?]>([:])
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for (index, sink) in sinks.enumerated() {
                     let batch = batch(Int32(index), text(index))
                     group.addTask {
-                        do throws(EventLogError) {
+                        do throws(KafkaError) {
                             try await sink.commit(batch)
                             outcomes.use { $0[index] = .some(nil) }
                         } catch {
@@ -215,19 +215,19 @@ import Testing
     private func place(_ partition: Int32) -> TopicPartition { TopicPartition(topic: "in", partition: partition) }
 
     private func expect(
-        _ expected: EventLogError.Kind, _ comment: Comment? = nil, sourceLocation: SourceLocation = #_sourceLocation,
+        _ expected: KafkaError.Kind, _ comment: Comment? = nil, sourceLocation: SourceLocation = #_sourceLocation,
         _ body: () async throws -> Void
     ) async {
         let actual = await kind(body)
         #expect(actual == expected, comment, sourceLocation: sourceLocation)
     }
 
-    private func kind(_ body: () async throws -> Void) async -> EventLogError.Kind? {
+    private func kind(_ body: () async throws -> Void) async -> KafkaError.Kind? {
         do {
             try await body()
             return nil
         } catch {
-            return (error as? EventLogError)?.kind
+            return (error as? KafkaError)?.kind
         }
     }
 
@@ -242,7 +242,7 @@ import Testing
         await isOpening.value()
         await producer.supersede()
         isHeard.resolve(())
-        await #expect(throws: EventLogError.self) { try await joining.value }
+        await #expect(throws: KafkaError.self) { try await joining.value }
         #expect(await !producer.isOpen)
     }
 }

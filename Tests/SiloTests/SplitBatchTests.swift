@@ -1,7 +1,7 @@
 import DequeModule
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 import OrchestraSilo
 import Testing
 

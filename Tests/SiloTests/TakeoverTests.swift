@@ -1,5 +1,5 @@
 import Logging
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraPlacement
 import OrchestraRecords
 import OrchestraTesting
@@ -75,18 +75,18 @@ import Testing
         configuration.endedGenerations = [999]
         let heartbeats = Heartbeats(
             configuration, sink: log.makeProducer("silo-1"),
-            open: { () async throws(EventLogError) in
+            open: { () async throws(KafkaError) in
                 log.reader(of: TopicPartition(topic: Topics.silos, partition: 0))
             },
             codec: MemoryCodec(), lease: ServingLease(clocks: .system), logger: logger)
-        let producer = SharedProducer(logger: logger, on: configuration.executor) { () async throws(EventLogError) in
+        let producer = SharedProducer(logger: logger, on: configuration.executor) { () async throws(KafkaError) in
             log.makeProducer("silo-1")
         }
         let succession = SiloOwnerFencing(
             configuration, producer: producer, heartbeats: heartbeats, network: network, logger: logger,
             peerStatus: { _ in .present },
             view: { SiloView(version: 1, silos: [SiloView.Silo(id: "silo-2")]) },
-            makeProducer: { id throws(EventLogError) in log.makeProducer(id) })
+            makeProducer: { id throws(KafkaError) in log.makeProducer(id) })
         return (succession, heartbeats)
     }
 

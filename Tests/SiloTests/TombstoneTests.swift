@@ -1,4 +1,4 @@
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraRecords
 import OrchestraTesting
 import Synchronization

@@ -1,4 +1,4 @@
-import OrchestraEventLog
+import OrchestraKafka
 import Testing
 
 @testable import OrchestraCore

@@ -1,4 +1,4 @@
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraPlacement
 import OrchestraRecords
 import OrchestraTesting

@@ -1,5 +1,5 @@
 import Foundation
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraPlacement
 import OrchestraRecords
 import OrchestraTesting

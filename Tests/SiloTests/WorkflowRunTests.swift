@@ -1,5 +1,5 @@
 import Foundation
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraRecords
 import OrchestraTesting
 import Synchronization

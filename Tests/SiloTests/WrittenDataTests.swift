@@ -3,7 +3,7 @@ import GRDB
 import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraPlacement
 import OrchestraRecords
 import OrchestraSilo

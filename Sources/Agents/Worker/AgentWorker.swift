@@ -2,7 +2,7 @@ package import Logging
 import OrchestraAvro
 package import OrchestraAvroRegistry
 package import OrchestraCore
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraRecords
 import OrchestraWorkflows
 import ServiceLifecycle
@@ -144,7 +144,7 @@ package final class AgentWorker: Service {
                 throw error
             } catch {
                 logger.log(
-                    level: (error as? EventLogError)?.level(.info) ?? .info, "Waiting for the broker",
+                    level: (error as? KafkaError)?.level(.info) ?? .info, "Waiting for the broker",
                     metadata: ["error": "\(error)"])
             }
             try await backoff.wait()

@@ -1,6 +1,6 @@
 package import OrchestraCore
-package import OrchestraEventLog
 package import OrchestraGrains
+package import OrchestraKafka
 package import OrchestraKernel
 import OrchestraModels
 package import OrchestraRecords

@@ -1,6 +1,6 @@
 import Logging
 import OrchestraCore
-import OrchestraEventLog
+import OrchestraKafka
 
 /// Adds partitions to a pool's topic, so that each worker gets an equal share of the tasks.
 ///
@@ -83,14 +83,14 @@ package struct PartitionGrowth: Sendable {
         return true
     }
 
-    private func grow(_ admin: Admin) async throws(EventLogError) {
+    private func grow(_ admin: Admin) async throws(KafkaError) {
         let (topic, timeout) = (configuration.pool.topic, PartitionGrowth.timeout)
         let workers = try await admin.describeGroup(configuration.pool.groupID, timeout: timeout).members.count
         guard let count = try await admin.describe([topic], timeout: timeout)[topic]?.partitionCount else { return }
         let needed = PartitionGrowth.neededCount(partitions: count, workers: workers)
         guard needed > count else { return }
         var metadata: Logger.Metadata = ["workers": "\(workers)", "partitions": "\(count)", "needed": "\(needed)"]
-        do throws(EventLogError) {
+        do throws(KafkaError) {
             try await admin.addPartitions(to: topic, total: needed, timeout: timeout)
             logger.info("Added partitions to the task topic", metadata: metadata)
         } catch {

@@ -1,6 +1,6 @@
 import Logging
 import OrchestraCore
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraModels
 import OrchestraRecords
 import ServiceLifecycle
@@ -229,14 +229,14 @@ final class PoolMember: Sendable {
     }
 
     /// Reads records until the consumer fails permanently or the task is cancelled.
-    private func read(_ consumer: GroupConsumer) async -> EventLogError {
+    private func read(_ consumer: GroupConsumer) async -> KafkaError {
         while true {
             do {
                 for event in try await consumer.next(maximumRecords: PoolMember.batchSize) {
                     try await handle(event, consumer)
                 }
                 adjustFlow()
-            } catch let error as EventLogError {
+            } catch let error as KafkaError {
                 switch error.kind {
                 case .fatal, .fenced, .closed: return error
                 default:
@@ -355,8 +355,8 @@ final class PoolMember: Sendable {
     }
 }
 
-extension EventLogError {
-    fileprivate static var cancelled: EventLogError {
-        EventLogError(kind: .closed, name: "cancelled", message: "The worker is stopping.")
+extension KafkaError {
+    fileprivate static var cancelled: KafkaError {
+        KafkaError(kind: .closed, name: "cancelled", message: "The worker is stopping.")
     }
 }

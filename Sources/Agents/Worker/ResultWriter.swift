@@ -3,7 +3,7 @@ import Metrics
 import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraKernel
 import OrchestraRecords
 import Synchronization
@@ -27,11 +27,11 @@ final class ResultWriter: Sendable {
 
     /// Creates a writer with its own producer.
     ///
-    /// - Throws: ``EventLogError`` with `badConfiguration` if the Kafka configuration is invalid.
+    /// - Throws: ``KafkaError`` with `badConfiguration` if the Kafka configuration is invalid.
     init(
         _ configuration: AgentWorkerConfiguration, codec: RecordCodec, resultPartitions: Int32, letterPartitions: Int32,
         metrics: any MetricsFactory = MetricsSystem.factory, logger: Logger
-    ) throws(EventLogError) {
+    ) throws(KafkaError) {
         self.configuration = configuration
         self.codec = codec
         self.resultPartitions = resultPartitions
@@ -119,7 +119,7 @@ final class ResultWriter: Sendable {
 
     /// Returns the record to retry after an error, or `nil` if the record can never be written.
     private func recordToRetry(
-        _ record: ProducerRecord, after error: EventLogError, on broken: Producer
+        _ record: ProducerRecord, after error: KafkaError, on broken: Producer
     ) -> ProducerRecord? {
         logger.log(
             level: error.level(.warning), "Failed to write a result",

@@ -1,5 +1,5 @@
 import OrchestraCore
-package import OrchestraEventLog
+package import OrchestraKafka
 package import OrchestraRecords
 
 /// The worker's scheduling state: queued records, running records and committable offsets. It performs no I/O.

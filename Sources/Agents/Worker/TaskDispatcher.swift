@@ -1,5 +1,5 @@
 import OrchestraCore
-import OrchestraEventLog
+import OrchestraKafka
 import Synchronization
 
 /// Hands out the board's records when slots are free, and wakes the committer when offsets can be committed.

@@ -1,6 +1,6 @@
 import OrchestraCore
-import OrchestraEventLog
 package import OrchestraGrains
+import OrchestraKafka
 import OrchestraRecords
 import OrchestraWorkflows
 import Synchronization

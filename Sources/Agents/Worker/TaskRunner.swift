@@ -2,8 +2,8 @@ import Logging
 import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 import OrchestraRecords
 import OrchestraWorkflows
 import ServiceLifecycle

@@ -1,7 +1,7 @@
 import Logging
 package import OrchestraCore
-import OrchestraEventLog
 package import OrchestraGrains
+import OrchestraKafka
 import OrchestraRecords
 import OrchestraWorkflows
 
@@ -30,7 +30,7 @@ struct TopicRelay: Sendable {
     func run() async {
         var backoff = Backoff()
         repeat {
-            do throws(EventLogError) {
+            do throws(KafkaError) {
                 let consumer = try GroupConsumer(
                     configuration.kafka, groupID: "topics.\(topic)", topics: [topic],
                     sessionTimeout: configuration.sessionTimeout, logger: logger)
@@ -55,7 +55,7 @@ struct TopicRelay: Sendable {
                 try await consumer.commit(Dictionary(records.map { ($0.topicPartition, $0.offset + 1) }) { $1 })
                 backoff = Backoff()
             } catch {
-                guard let error = error as? EventLogError, !Task.isCancelled else { return }
+                guard let error = error as? KafkaError, !Task.isCancelled else { return }
                 logger.log(
                     level: error.level(.warning), "Waiting for an external topic",
                     metadata: ["topic": "\(topic)", "error": "\(error)"])

@@ -3,8 +3,8 @@ import OrchestraAgents
 import OrchestraAvro
 package import OrchestraAvroRegistry
 package import OrchestraCore
-package import OrchestraEventLog
 import OrchestraGrains
+package import OrchestraKafka
 import OrchestraTransport
 package import OrchestraWorkflows
 import ServiceLifecycle

@@ -1,7 +1,7 @@
 package import OrchestraAgents
 package import OrchestraCore
-package import OrchestraEventLog
 package import OrchestraGrains
+package import OrchestraKafka
 package import OrchestraSessions
 package import OrchestraTLS
 

@@ -1,7 +1,7 @@
 import HTTPTypes
 import Hummingbird
 import NIOCore
-import OrchestraPage
+import OrchestraWebUI
 
 /// A file of the web UI. The files are embedded in the binary, and every gateway serves them.
 struct PageFile: Sendable {

@@ -1,5 +1,5 @@
 import OrchestraAgents
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraRecords
 import OrchestraSilo
 import Synchronization

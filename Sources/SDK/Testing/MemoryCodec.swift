@@ -1,6 +1,6 @@
 package import OrchestraAvro
 package import OrchestraCore
-package import OrchestraEventLog
+package import OrchestraKafka
 import OrchestraSilo
 import Synchronization
 

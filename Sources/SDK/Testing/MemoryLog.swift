@@ -1,5 +1,5 @@
 import OrchestraCore
-package import OrchestraEventLog
+package import OrchestraKafka
 package import OrchestraRecords
 package import OrchestraSilo
 import Synchronization
@@ -16,7 +16,7 @@ package struct TestOwnerFencing: OwnerFencing {
 
     package func leaseLeft(ofGeneration generation: Int64?) -> Duration { .zero }
 
-    package func revoke(_ claim: PartitionClaim, of partition: Int32) async throws(EventLogError) -> FencingResult? {
+    package func revoke(_ claim: PartitionClaim, of partition: Int32) async throws(KafkaError) -> FencingResult? {
         await body(claim)
     }
 }
@@ -213,7 +213,7 @@ package final class MemoryLog: Sendable {
             self.transactionalID = transactionalID
         }
 
-        func initialize(timeout: Duration) async throws(EventLogError) {
+        func initialize(timeout: Duration) async throws(KafkaError) {
             await log.runOperationHook()
             let next = log.state.withLock { state in
                 state.epochs[transactionalID, default: 0] += 1
@@ -222,7 +222,7 @@ package final class MemoryLog: Sendable {
             epoch.withLock { $0 = next }
         }
 
-        func commit(_ batch: TransactionBatch) async throws(EventLogError) {
+        func commit(_ batch: TransactionBatch) async throws(KafkaError) {
             let wait = log.state.withLock { state -> OneShot<Void>? in
                 guard state.isBlocked else { return nil }
                 let wait = OneShot<Void>()
@@ -238,39 +238,39 @@ package final class MemoryLog: Sendable {
         func close() async {}
     }
 
-    private func commit(_ batch: TransactionBatch, as transactionalID: String, epoch: Int) throws(EventLogError) {
-        let (error, readers) = state.withLock { state -> (EventLogError?, [OneShot<Void>]) in
+    private func commit(_ batch: TransactionBatch, as transactionalID: String, epoch: Int) throws(KafkaError) {
+        let (error, readers) = state.withLock { state -> (KafkaError?, [OneShot<Void>]) in
             guard state.epochs[transactionalID, default: 0] == epoch else {
-                return (EventLogError(kind: .fenced, name: "_FENCED", message: "fenced"), [])
+                return (KafkaError(kind: .fenced, name: "_FENCED", message: "fenced"), [])
             }
             if let poison = state.poison, batch.records.contains(where: poison) {
                 write(batch, hidden: true, &state)
                 return (
-                    EventLogError(kind: .abortable, name: "MSG_SIZE_TOO_LARGE", message: "too large"),
+                    KafkaError(kind: .abortable, name: "MSG_SIZE_TOO_LARGE", message: "too large"),
                     removeWaitingReaders(&state)
                 )
             }
             let fault = state.faults.isEmpty ? state.faultPlan?(batch) : state.faults.removeFirst()
-            let error: EventLogError?
+            let error: KafkaError?
             switch fault {
             case nil, .some(.none):
                 write(batch, hidden: false, &state)
                 error = nil
             case .abort(let name):
                 write(batch, hidden: true, &state)
-                error = EventLogError(kind: .abortable, name: name, message: "aborted")
+                error = KafkaError(kind: .abortable, name: name, message: "aborted")
             case .fence:
                 state.epochs[transactionalID, default: 0] += 1
-                error = EventLogError(kind: .fenced, name: "_FENCED", message: "timed out")
+                error = KafkaError(kind: .fenced, name: "_FENCED", message: "timed out")
             case .commitThenFence:
                 write(batch, hidden: false, &state)
                 state.epochs[transactionalID, default: 0] += 1
-                error = EventLogError(kind: .fenced, name: "_FENCED", message: "timed out")
+                error = KafkaError(kind: .fenced, name: "_FENCED", message: "timed out")
             case .commitThenUnknown:
                 write(batch, hidden: false, &state)
-                error = EventLogError(kind: .outcomeUnknown, name: "_TIMED_OUT", message: "no answer")
+                error = KafkaError(kind: .outcomeUnknown, name: "_TIMED_OUT", message: "no answer")
             case .dropThenUnknown:
-                error = EventLogError(kind: .outcomeUnknown, name: "_TIMED_OUT", message: "no answer")
+                error = KafkaError(kind: .outcomeUnknown, name: "_TIMED_OUT", message: "no answer")
             }
             return (error, removeWaitingReaders(&state))
         }
@@ -299,7 +299,7 @@ package final class MemoryLog: Sendable {
             self.positions = Mutex(positions)
         }
 
-        func next(maximumRecords: Int) async throws(EventLogError) -> [RecordStreamEvent] {
+        func next(maximumRecords: Int) async throws(KafkaError) -> [RecordStreamEvent] {
             while !Task.isCancelled {
                 await log.runOperationHook()
                 let (events, wait) = log.state.withLock { state in
@@ -312,7 +312,7 @@ package final class MemoryLog: Sendable {
                 if !events.isEmpty { return events }
                 await wait?.value(ifCancelled: ())
             }
-            throw EventLogError(kind: .closed, name: "_DESTROY", message: "cancelled")
+            throw KafkaError(kind: .closed, name: "_DESTROY", message: "cancelled")
         }
 
         private func readEvents(_ maximum: Int, _ state: State) -> [RecordStreamEvent] {

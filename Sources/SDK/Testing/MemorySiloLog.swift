@@ -1,5 +1,5 @@
 import OrchestraCore
-package import OrchestraEventLog
+package import OrchestraKafka
 package import OrchestraSilo
 
 /// An implementation of a silo's Kafka interface that is backed by a ``MemoryLog``.
@@ -13,40 +13,40 @@ package struct MemorySiloLog: SiloLog {
         (self.log, self.partitionCount, self.settings) = (log, partitionCount, settings)
     }
 
-    package func create(_ topics: [TopicSpecification]) async throws(EventLogError) {}
+    package func create(_ topics: [TopicSpecification]) async throws(KafkaError) {}
 
-    package func partitionCounts(of topics: [String]) async throws(EventLogError) -> [String: Int32] {
+    package func partitionCounts(of topics: [String]) async throws(KafkaError) -> [String: Int32] {
         Dictionary(uniqueKeysWithValues: topics.map { ($0, $0 == Topics.silos ? 1 : partitionCount) })
     }
 
-    package func replication() async throws(EventLogError) -> Replication {
+    package func replication() async throws(KafkaError) -> Replication {
         Replication(brokers: 1, replicationFactors: [:])
     }
 
-    package func configuration(of topic: String, _ names: Set<String>) async throws(EventLogError) -> [String: String] {
+    package func configuration(of topic: String, _ names: Set<String>) async throws(KafkaError) -> [String: String] {
         settings.filter { names.contains($0.key) }
     }
 
-    package func makeProducer(_ transactionalID: String) throws(EventLogError) -> any TransactionSink {
+    package func makeProducer(_ transactionalID: String) throws(KafkaError) -> any TransactionSink {
         log.makeProducer(transactionalID)
     }
 
-    package func openHeartbeats() async throws(EventLogError) -> any RecordSource {
+    package func openHeartbeats() async throws(KafkaError) -> any RecordSource {
         log.reader(of: TopicPartition(topic: Topics.silos, partition: 0))
     }
 
-    package func commitOffsets(_ offsets: [TopicPartition: Int64]) async throws(EventLogError) {}
+    package func commitOffsets(_ offsets: [TopicPartition: Int64]) async throws(KafkaError) {}
 
-    package func openChangelog(of partition: Int32, at offset: Int64) async throws(EventLogError) -> any RecordSource {
+    package func openChangelog(of partition: Int32, at offset: Int64) async throws(KafkaError) -> any RecordSource {
         let place = TopicPartition(topic: Topics.state, partition: partition)
         return offset == 0 ? log.reader(of: place) : log.reader(at: [place: offset])
     }
 
-    package func openInputs(at offsets: [TopicPartition: Int64]) async throws(EventLogError) -> any RecordSource {
+    package func openInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource {
         log.reader(at: offsets)
     }
 
-    package func watermarks(of place: TopicPartition) async throws(EventLogError) -> (low: Int64, high: Int64) {
+    package func watermarks(of place: TopicPartition) async throws(KafkaError) -> (low: Int64, high: Int64) {
         await log.watermarks(of: place)
     }
 

@@ -1,7 +1,7 @@
 import Logging
 import OrchestraAgents
 import OrchestraCore
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraRecords
 import OrchestraSilo
 import Synchronization

@@ -2,7 +2,7 @@ import Logging
 import OrchestraAgents
 import OrchestraCore
 import OrchestraEvaluations
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraOperations
 import OrchestraRecords
 import OrchestraSessions

@@ -1,8 +1,8 @@
 import OrchestraAvro
 import OrchestraAvroRegistry
 package import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 import OrchestraRecords
 package import OrchestraSilo
 import OrchestraWorkflows

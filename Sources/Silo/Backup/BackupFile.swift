@@ -3,8 +3,8 @@ import Foundation
 import OrchestraAvroRegistry
 import OrchestraCompression
 package import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 import OrchestraWorkflows
 
 /// The metadata of a backup, which is everything except its records and blobs.

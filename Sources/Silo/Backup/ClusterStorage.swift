@@ -1,8 +1,8 @@
 package import Logging
 package import OrchestraAvroRegistry
 import OrchestraCore
-package import OrchestraEventLog
 package import OrchestraGrains
+package import OrchestraKafka
 
 /// The three places in which a cluster stores data.
 package struct ClusterStorage: Sendable {

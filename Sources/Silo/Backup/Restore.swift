@@ -1,8 +1,8 @@
 import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 import OrchestraPlacement
 import OrchestraRecords
 import OrchestraSilo

@@ -14,13 +14,13 @@ package struct ConsumerGroupDescription: Sendable, Equatable {
 extension Admin {
     /// Returns the members and committed offsets of a consumer group. Both are empty if the group does not exist.
     ///
-    /// - Throws: ``EventLogError`` with `fatal` if the Kafka user lacks permission, or with `timedOut`, `retriable` or
+    /// - Throws: ``KafkaError`` with `fatal` if the Kafka user lacks permission, or with `timedOut`, `retriable` or
     ///   `closed`.
-    package func describeGroup(_ name: String, timeout: Duration) async throws(EventLogError)
+    package func describeGroup(_ name: String, timeout: Duration) async throws(KafkaError)
         -> ConsumerGroupDescription
     {
         let deadline = ContinuousClock.now + timeout
-        return try await client.run { [client] handle throws(EventLogError) in
+        return try await client.run { [client] handle throws(KafkaError) in
             let request = GroupRequest(name: client.names.prefix + name, client: client, handle: handle)
             let (members, assignedCount) = try request.members(deadline: deadline)
             return try ConsumerGroupDescription(
@@ -35,7 +35,7 @@ private struct GroupRequest {
     let client: ClientHandle
     let handle: OpaquePointer
 
-    func members(deadline: ContinuousClock.Instant) throws(EventLogError) -> (ids: [String], assignedCount: Int) {
+    func members(deadline: ContinuousClock.Instant) throws(KafkaError) -> (ids: [String], assignedCount: Int) {
         let context = "list the members of the group \(name)"
         return try sendAdminRequest(
             RD_KAFKA_ADMIN_OP_DESCRIBECONSUMERGROUPS, context, of: client, handle, deadline: deadline
@@ -45,18 +45,18 @@ private struct GroupRequest {
                 var names: [UnsafePointer<CChar>?] = [name]
                 rd_kafka_DescribeConsumerGroups(handle, &names, 1, options, queue)
             }
-        } read: { event throws(EventLogError) in
+        } read: { event throws(KafkaError) in
             var count = 0
             let result = rd_kafka_event_DescribeConsumerGroups_result(event)
             guard let groups = rd_kafka_DescribeConsumerGroups_result_groups(result, &count), count == 1,
                 let group = groups[0]
-            else { throw EventLogError(RD_KAFKA_RESP_ERR__BAD_MSG, context, on: client) }
+            else { throw KafkaError(RD_KAFKA_RESP_ERR__BAD_MSG, context, on: client) }
             if let error = rd_kafka_ConsumerGroupDescription_error(group),
                 rd_kafka_error_code(error) != RD_KAFKA_RESP_ERR_NO_ERROR
             {
                 // Newer brokers return this error for a group that has never existed.
                 if rd_kafka_error_code(error) == RD_KAFKA_RESP_ERR_GROUP_ID_NOT_FOUND { return ([], 0) }
-                throw EventLogError(rd_kafka_error_code(error), context, on: client)
+                throw KafkaError(rd_kafka_error_code(error), context, on: client)
             }
             let members = (0..<rd_kafka_ConsumerGroupDescription_member_count(group)).compactMap { index in
                 rd_kafka_ConsumerGroupDescription_member(group, index)
@@ -74,7 +74,7 @@ private struct GroupRequest {
         }
     }
 
-    func offsets(deadline: ContinuousClock.Instant) throws(EventLogError) -> [TopicPartition: Int64] {
+    func offsets(deadline: ContinuousClock.Instant) throws(KafkaError) -> [TopicPartition: Int64] {
         let context = "fetch the offsets of the group \(name)"
         var requests: [OpaquePointer?] = [rd_kafka_ListConsumerGroupOffsets_new(name, nil)]
         defer { rd_kafka_ListConsumerGroupOffsets_destroy(requests[0]) }
@@ -83,7 +83,7 @@ private struct GroupRequest {
         ) {
             options, _, queue in
             rd_kafka_ListConsumerGroupOffsets(handle, &requests, 1, options, queue)
-        } read: { event throws(EventLogError) in
+        } read: { event throws(KafkaError) in
             var count = 0
             let result = rd_kafka_event_ListConsumerGroupOffsets_result(event)
             guard let groups = rd_kafka_ListConsumerGroupOffsets_result_groups(result, &count), count == 1,

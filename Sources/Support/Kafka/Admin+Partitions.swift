@@ -5,32 +5,32 @@ extension Admin {
     /// Increases the number of partitions of a topic.
     ///
     /// - Parameter count: The new total number of partitions.
-    /// - Throws: ``EventLogError`` if the broker rejects the request, for example because the Kafka user lacks the
+    /// - Throws: ``KafkaError`` if the broker rejects the request, for example because the Kafka user lacks the
     ///   permission Alter or the topic already has that many partitions.
-    package func addPartitions(to topic: String, total count: Int32, timeout: Duration) async throws(EventLogError) {
+    package func addPartitions(to topic: String, total count: Int32, timeout: Duration) async throws(KafkaError) {
         let deadline = ContinuousClock.now + timeout
-        try await client.run { [client] handle throws(EventLogError) in
+        try await client.run { [client] handle throws(KafkaError) in
             let context = "add partitions to the topic \(topic)"
             let (request, errorText) = withErrorText { text, size in
                 rd_kafka_NewPartitions_new(client.names.kafkaName(of: topic), Int(count), text, size)
             }
             guard let request else {
-                throw EventLogError(RD_KAFKA_RESP_ERR__INVALID_ARG, context, detail: errorText, on: client)
+                throw KafkaError(RD_KAFKA_RESP_ERR__INVALID_ARG, context, detail: errorText, on: client)
             }
             defer { rd_kafka_NewPartitions_destroy(request) }
             var requests: [OpaquePointer?] = [request]
             try sendAdminRequest(RD_KAFKA_ADMIN_OP_CREATEPARTITIONS, context, of: client, handle, deadline: deadline) {
                 options, _, queue in
                 rd_kafka_CreatePartitions(handle, &requests, 1, options, queue)
-            } read: { event throws(EventLogError) in
+            } read: { event throws(KafkaError) in
                 var count = 0
                 guard let result = rd_kafka_event_CreatePartitions_result(event),
                     let responses = rd_kafka_CreatePartitions_result_topics(result, &count), count == 1
-                else { throw EventLogError(RD_KAFKA_RESP_ERR__BAD_MSG, context, on: client) }
+                else { throw KafkaError(RD_KAFKA_RESP_ERR__BAD_MSG, context, on: client) }
                 let code = rd_kafka_topic_result_error(responses[0])
                 guard code == RD_KAFKA_RESP_ERR_NO_ERROR else {
                     let errorText = rd_kafka_topic_result_error_string(responses[0]).map { String(cString: $0) }
-                    throw EventLogError(code, context, detail: errorText, on: client)
+                    throw KafkaError(code, context, detail: errorText, on: client)
                 }
             }
         }

@@ -28,16 +28,16 @@ extension Admin {
     /// Describes topics without creating them.
     ///
     /// - Returns: The descriptions by topic. Topics that do not exist are absent.
-    /// - Throws: ``EventLogError`` with `timedOut`, `retriable`, `fatal` or `closed`.
+    /// - Throws: ``KafkaError`` with `timedOut`, `retriable`, `fatal` or `closed`.
     package func describe(
         _ topics: [String], timeout: Duration
-    ) async throws(EventLogError) -> [String: TopicDescription] {
+    ) async throws(KafkaError) -> [String: TopicDescription] {
         guard orchestra_has_topic_ids() != 0 else {
             return try await partitionCounts(of: topics, timeout: timeout)
                 .mapValues { TopicDescription(id: nil, partitionCount: $0) }
         }
         let deadline = ContinuousClock.now + timeout
-        return try await client.run { [client] handle throws(EventLogError) in
+        return try await client.run { [client] handle throws(KafkaError) in
             let names = Set(topics).map { strdup(client.names.kafkaName(of: $0)) }
             defer { for name in names { free(name) } }
             return try sendAdminRequest(
@@ -45,7 +45,7 @@ extension Admin {
             ) {
                 options, _, queue in
                 orchestra_describe_topics(handle, names, names.count, options, queue)
-            } read: { event throws(EventLogError) in
+            } read: { event throws(KafkaError) in
                 try Admin.descriptions(in: event, count: names.count, client)
             }
         }
@@ -53,16 +53,16 @@ extension Admin {
 
     private static func descriptions(
         in event: OpaquePointer, count: Int, _ client: ClientHandle
-    ) throws(EventLogError) -> [String: TopicDescription] {
+    ) throws(KafkaError) -> [String: TopicDescription] {
         var descriptions: [String: TopicDescription] = [:]
         for index in 0..<count {
             let topic = orchestra_described_topic(event, index)
             guard let name = topic.name.map({ String(cString: $0) }) else {
-                throw EventLogError(RD_KAFKA_RESP_ERR__BAD_MSG, "describe topics", on: client)
+                throw KafkaError(RD_KAFKA_RESP_ERR__BAD_MSG, "describe topics", on: client)
             }
-            if EventLogError.kind(of: topic.error) == .unknownTopic { continue }
+            if KafkaError.kind(of: topic.error) == .unknownTopic { continue }
             guard topic.error == RD_KAFKA_RESP_ERR_NO_ERROR else {
-                throw EventLogError(topic.error, "describe the topic \(name)", on: client)
+                throw KafkaError(topic.error, "describe the topic \(name)", on: client)
             }
             let hasID = topic.id_high != 0 || topic.id_low != 0
             descriptions[client.names.topic(ofKafkaName: name) ?? name] = TopicDescription(
@@ -75,20 +75,20 @@ extension Admin {
     /// Returns the start or end offsets of partitions, with one request per broker.
     ///
     /// - Returns: The offsets by partition. Partitions whose leader reports an error are absent.
-    /// - Throws: ``EventLogError`` with `unknownTopic`, `timedOut`, `retriable`, `fatal` or `closed`.
+    /// - Throws: ``KafkaError`` with `unknownTopic`, `timedOut`, `retriable`, `fatal` or `closed`.
     package func offsets(
         at boundary: Boundary, of partitions: [TopicPartition], timeout: Duration
-    ) async throws(EventLogError) -> [TopicPartition: Int64] {
+    ) async throws(KafkaError) -> [TopicPartition: Int64] {
         guard !partitions.isEmpty else { return [:] }
         let deadline = ContinuousClock.now + timeout
         // ListOffsets uses these two values as special timestamps.
         let timestamp = Int64(boundary == .start ? RD_KAFKA_OFFSET_BEGINNING : RD_KAFKA_OFFSET_END)
         let query = Dictionary(partitions.map { ($0, timestamp) }) { first, _ in first }
         return try await client.run { [client] handle in
-            PartitionList.with(query, client.names) { list -> Result<[TopicPartition: Int64], EventLogError> in
+            PartitionList.with(query, client.names) { list -> Result<[TopicPartition: Int64], KafkaError> in
                 let code = rd_kafka_offsets_for_times(handle, list, Admin.milliseconds(until: deadline))
                 guard code == RD_KAFKA_RESP_ERR_NO_ERROR else {
-                    return .failure(EventLogError(code, "list offsets", on: client))
+                    return .failure(KafkaError(code, "list offsets", on: client))
                 }
                 let known = PartitionList.elements(of: list)
                     .filter { $0.err == RD_KAFKA_RESP_ERR_NO_ERROR && $0.offset >= 0 }

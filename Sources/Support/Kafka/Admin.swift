@@ -40,10 +40,10 @@ package final class Admin: Sendable {
 
     /// Creates an admin client.
     ///
-    /// - Throws: ``EventLogError`` with `badConfiguration` if the Kafka configuration is invalid.
+    /// - Throws: ``KafkaError`` with `badConfiguration` if the Kafka configuration is invalid.
     /// - Parameter isolation: With `readCommitted`, an end offset stops at the first open transaction.
     package init(_ configuration: KafkaConfiguration, isolation: Isolation = .readUncommitted, logger: Logger)
-        throws(EventLogError)
+        throws(KafkaError)
     {
         // The client is a consumer, because a producer's metadata request for a topic may create that topic.
         // Metadata expires quickly, because librdkafka 2.8 corrupts its cache when a cached topic returns with a new
@@ -59,7 +59,7 @@ package final class Admin: Sendable {
 
     /// Runs `body` with a new admin client, and closes the client afterwards.
     ///
-    /// - Throws: ``EventLogError`` with `badConfiguration`, or the error that `body` throws.
+    /// - Throws: ``KafkaError`` with `badConfiguration`, or the error that `body` throws.
     package static func with<Value>(
         _ configuration: KafkaConfiguration, logger: Logger, _ body: (Admin) async throws -> Value
     ) async throws -> Value {
@@ -82,16 +82,16 @@ package final class Admin: Sendable {
     ///
     /// A topic that already exists keeps its partitions and configuration.
     ///
-    /// - Throws: ``EventLogError`` with `badConfiguration` and the broker's message if the broker rejects a
+    /// - Throws: ``KafkaError`` with `badConfiguration` and the broker's message if the broker rejects a
     ///   specification, or with `timedOut`, `retriable`, `fatal` or `closed`.
-    package func create(_ topics: [TopicSpecification], timeout: Duration) async throws(EventLogError) {
+    package func create(_ topics: [TopicSpecification], timeout: Duration) async throws(KafkaError) {
         guard !topics.isEmpty else { return }
         let deadline = ContinuousClock.now + timeout
-        try await client.run { [client] handle throws(EventLogError) in
+        try await client.run { [client] handle throws(KafkaError) in
             let request = try CreateTopicsRequest(topics, client: client, handle: handle)
             try request.perform(deadline: deadline)
         }
-        try await client.run { [client] handle throws(EventLogError) in
+        try await client.run { [client] handle throws(KafkaError) in
             var missing = Set(topics.map(\.name))
             var backoff = Backoff(minimum: .milliseconds(10), maximum: .milliseconds(200))
             while true {
@@ -100,7 +100,7 @@ package final class Admin: Sendable {
                 missing.subtract(counts.keys)
                 if missing.isEmpty { return }
                 guard ContinuousClock.now < deadline else {
-                    throw EventLogError(
+                    throw KafkaError(
                         RD_KAFKA_RESP_ERR__TIMED_OUT, "find the new topics \(missing.sorted())", on: client)
                 }
                 // Serve callbacks during the backoff before the next metadata request.
@@ -110,8 +110,8 @@ package final class Admin: Sendable {
     }
 
     /// Returns the number of partitions of each of the cluster's topics.
-    package func allPartitionCounts(timeout: Duration) async throws(EventLogError) -> [String: Int32] {
-        try await client.run { [client] handle throws(EventLogError) in
+    package func allPartitionCounts(timeout: Duration) async throws(KafkaError) -> [String: Int32] {
+        try await client.run { [client] handle throws(KafkaError) in
             try Metadata.allPartitionCounts(
                 handle, client, timeoutMilliseconds: Admin.milliseconds(until: .now + timeout))
         }
@@ -120,12 +120,12 @@ package final class Admin: Sendable {
     /// Returns the number of partitions of each topic.
     ///
     /// - Returns: The counts by topic. Topics that do not exist are absent.
-    /// - Throws: ``EventLogError`` with `timedOut`, `retriable`, `fatal` or `closed`.
+    /// - Throws: ``KafkaError`` with `timedOut`, `retriable`, `fatal` or `closed`.
     package func partitionCounts(
         of topics: [String], timeout: Duration
-    ) async throws(EventLogError) -> [String: Int32] {
+    ) async throws(KafkaError) -> [String: Int32] {
         let deadline = ContinuousClock.now + timeout
-        return try await client.run { [client] handle throws(EventLogError) in
+        return try await client.run { [client] handle throws(KafkaError) in
             let wanted = Set(topics)
             return try Metadata.allPartitionCounts(
                 handle, client, timeoutMilliseconds: Admin.milliseconds(until: deadline)
@@ -135,10 +135,10 @@ package final class Admin: Sendable {
 
     /// Returns the number of brokers and the replication factor of each topic.
     ///
-    /// - Throws: ``EventLogError`` with `timedOut`, `retriable`, `fatal` or `closed`.
-    package func replication(timeout: Duration) async throws(EventLogError) -> Replication {
+    /// - Throws: ``KafkaError`` with `timedOut`, `retriable`, `fatal` or `closed`.
+    package func replication(timeout: Duration) async throws(KafkaError) -> Replication {
         let deadline = ContinuousClock.now + timeout
-        return try await client.run { [client] handle throws(EventLogError) in
+        return try await client.run { [client] handle throws(KafkaError) in
             try Metadata.replication(
                 handle, client, timeoutMilliseconds: Admin.milliseconds(until: deadline))
         }
@@ -146,19 +146,19 @@ package final class Admin: Sendable {
 
     /// Returns the oldest offset of a partition and the offset after its newest record, committed or not.
     ///
-    /// - Throws: ``EventLogError`` with `unknownTopic`, `timedOut`, `retriable`, `fatal` or `closed`.
+    /// - Throws: ``KafkaError`` with `unknownTopic`, `timedOut`, `retriable`, `fatal` or `closed`.
     package func watermarks(
         of partition: TopicPartition, timeout: Duration
-    ) async throws(EventLogError) -> (low: Int64, high: Int64) {
+    ) async throws(KafkaError) -> (low: Int64, high: Int64) {
         let deadline = ContinuousClock.now + timeout
-        return try await client.run { [client] handle throws(EventLogError) in
+        return try await client.run { [client] handle throws(KafkaError) in
             var low: Int64 = 0
             var high: Int64 = 0
             let code = rd_kafka_query_watermark_offsets(
                 handle, client.names.kafkaName(of: partition.topic), partition.partition, &low, &high,
                 Admin.milliseconds(until: deadline))
             guard code == RD_KAFKA_RESP_ERR_NO_ERROR else {
-                throw EventLogError(code, "fetch the offsets of \(partition)", on: client)
+                throw KafkaError(code, "fetch the offsets of \(partition)", on: client)
             }
             return (low, high)
         }
@@ -168,13 +168,13 @@ package final class Admin: Sendable {
     ///
     /// - Parameter names: The Kafka names of the settings, such as `delete.retention.ms`.
     /// - Returns: The values by name. Settings that the broker does not know are absent.
-    /// - Throws: ``EventLogError`` with `fatal` if the Kafka user lacks permission, or with `unknownTopic`, `timedOut`,
+    /// - Throws: ``KafkaError`` with `fatal` if the Kafka user lacks permission, or with `unknownTopic`, `timedOut`,
     ///   `retriable` or `closed`.
     package func configuration(
         of topic: String, _ names: Set<String>, timeout: Duration
-    ) async throws(EventLogError) -> [String: String] {
+    ) async throws(KafkaError) -> [String: String] {
         let deadline = ContinuousClock.now + timeout
-        return try await client.run { [client] handle throws(EventLogError) in
+        return try await client.run { [client] handle throws(KafkaError) in
             try DescribeTopicRequest(topic: topic, client: client, handle: handle)
                 .perform(deadline: deadline).filter { names.contains($0.key) }
         }
@@ -200,8 +200,8 @@ func sendAdminRequest<Response>(
     _ operation: rd_kafka_admin_op_t, _ context: String, of client: ClientHandle, _ handle: OpaquePointer,
     deadline: ContinuousClock.Instant,
     send: (_ options: OpaquePointer?, _ timeoutMilliseconds: Int32, _ queue: OpaquePointer?) -> Void,
-    read: (_ event: OpaquePointer) throws(EventLogError) -> Response
-) throws(EventLogError) -> Response {
+    read: (_ event: OpaquePointer) throws(KafkaError) -> Response
+) throws(KafkaError) -> Response {
     let timeout = Admin.milliseconds(until: deadline)
     let options = rd_kafka_AdminOptions_new(handle, operation)
     defer { rd_kafka_AdminOptions_destroy(options) }
@@ -213,13 +213,13 @@ func sendAdminRequest<Response>(
     send(options, timeout, queue)
     // The request has its own timeout. The longer timeout here is only a safeguard.
     guard let event = rd_kafka_queue_poll(queue, timeout &+ 1000) else {
-        throw EventLogError(RD_KAFKA_RESP_ERR__TIMED_OUT, context, on: client)
+        throw KafkaError(RD_KAFKA_RESP_ERR__TIMED_OUT, context, on: client)
     }
     defer { rd_kafka_event_destroy(event) }
     let code = rd_kafka_event_error(event)
     guard code == RD_KAFKA_RESP_ERR_NO_ERROR else {
         let errorText = rd_kafka_event_error_string(event).map { String(cString: $0) }
-        throw EventLogError(code, context, detail: errorText, on: client)
+        throw KafkaError(code, context, detail: errorText, on: client)
     }
     return try read(event)
 }
@@ -230,11 +230,11 @@ private struct DescribeTopicRequest {
     let client: ClientHandle
     let handle: OpaquePointer
 
-    func perform(deadline: ContinuousClock.Instant) throws(EventLogError) -> [String: String] {
+    func perform(deadline: ContinuousClock.Instant) throws(KafkaError) -> [String: String] {
         let context = "read the configuration of the topic \(topic)"
         guard let resource = rd_kafka_ConfigResource_new(RD_KAFKA_RESOURCE_TOPIC, client.names.kafkaName(of: topic))
         else {
-            throw EventLogError(RD_KAFKA_RESP_ERR__INVALID_ARG, context, on: client)
+            throw KafkaError(RD_KAFKA_RESP_ERR__INVALID_ARG, context, on: client)
         }
         defer { rd_kafka_ConfigResource_destroy(resource) }
         var resources: [OpaquePointer?] = [resource]
@@ -242,20 +242,20 @@ private struct DescribeTopicRequest {
         {
             options, _, queue in
             rd_kafka_DescribeConfigs(handle, &resources, 1, options, queue)
-        } read: { event throws(EventLogError) in
+        } read: { event throws(KafkaError) in
             try values(rd_kafka_event_DescribeConfigs_result(event), context)
         }
     }
 
-    private func values(_ result: OpaquePointer?, _ context: String) throws(EventLogError) -> [String: String] {
+    private func values(_ result: OpaquePointer?, _ context: String) throws(KafkaError) -> [String: String] {
         var count = 0
         guard let result, let resources = rd_kafka_DescribeConfigs_result_resources(result, &count), count == 1 else {
-            throw EventLogError(RD_KAFKA_RESP_ERR__BAD_MSG, context, on: client)
+            throw KafkaError(RD_KAFKA_RESP_ERR__BAD_MSG, context, on: client)
         }
         let code = rd_kafka_ConfigResource_error(resources[0])
         guard code == RD_KAFKA_RESP_ERR_NO_ERROR else {
             let errorText = rd_kafka_ConfigResource_error_string(resources[0]).map { String(cString: $0) }
-            throw EventLogError(code, context, detail: errorText, on: client)
+            throw KafkaError(code, context, detail: errorText, on: client)
         }
         var values: [String: String] = [:]
         let entries = rd_kafka_ConfigResource_configs(resources[0], &count)
@@ -274,7 +274,7 @@ private final class CreateTopicsRequest {
     private let handle: OpaquePointer
     private var topics: [OpaquePointer?] = []
 
-    init(_ specifications: [TopicSpecification], client: ClientHandle, handle: OpaquePointer) throws(EventLogError) {
+    init(_ specifications: [TopicSpecification], client: ClientHandle, handle: OpaquePointer) throws(KafkaError) {
         self.client = client
         self.handle = handle
         for topic in specifications {
@@ -284,14 +284,14 @@ private final class CreateTopicsRequest {
                 )
             }
             guard let native else {
-                throw EventLogError(
+                throw KafkaError(
                     RD_KAFKA_RESP_ERR__INVALID_ARG, "create the topic \"\(topic.name)\"", detail: errorText, on: client)
             }
             topics.append(native)
             for (name, value) in topic.configuration {
                 let code = rd_kafka_NewTopic_set_config(native, name, value)
                 guard code == RD_KAFKA_RESP_ERR_NO_ERROR else {
-                    throw EventLogError(code, "set \(name)=\(value) on the topic \(topic.name)", on: client)
+                    throw KafkaError(code, "set \(name)=\(value) on the topic \(topic.name)", on: client)
                 }
             }
         }
@@ -301,7 +301,7 @@ private final class CreateTopicsRequest {
         for topic in topics { rd_kafka_NewTopic_destroy(topic) }
     }
 
-    func perform(deadline: ContinuousClock.Instant) throws(EventLogError) {
+    func perform(deadline: ContinuousClock.Instant) throws(KafkaError) {
         try sendAdminRequest(RD_KAFKA_ADMIN_OP_CREATETOPICS, "create topics", of: client, handle, deadline: deadline) {
             options, timeout, queue in
             // The operation timeout is how long the broker waits for the new topics to propagate to all brokers.
@@ -309,12 +309,12 @@ private final class CreateTopicsRequest {
                 rd_kafka_AdminOptions_set_operation_timeout(options, timeout, text, size)
             }
             rd_kafka_CreateTopics(handle, &topics, topics.count, options, queue)
-        } read: { event throws(EventLogError) in
+        } read: { event throws(KafkaError) in
             try check(rd_kafka_event_CreateTopics_result(event))
         }
     }
 
-    private func check(_ result: OpaquePointer?) throws(EventLogError) {
+    private func check(_ result: OpaquePointer?) throws(KafkaError) {
         var count = 0
         guard let result, let responses = rd_kafka_CreateTopics_result_topics(result, &count) else { return }
         for response in UnsafeBufferPointer(start: responses, count: count) {
@@ -322,7 +322,7 @@ private final class CreateTopicsRequest {
             guard code != RD_KAFKA_RESP_ERR_NO_ERROR, code != RD_KAFKA_RESP_ERR_TOPIC_ALREADY_EXISTS else { continue }
             let name = rd_kafka_topic_result_name(response).map { String(cString: $0) } ?? ""
             let errorText = rd_kafka_topic_result_error_string(response).map { String(cString: $0) }
-            throw EventLogError(code, "create the topic \(name)", detail: errorText, on: client)
+            throw KafkaError(code, "create the topic \(name)", detail: errorText, on: client)
         }
     }
 }

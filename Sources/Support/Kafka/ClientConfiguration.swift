@@ -85,15 +85,15 @@ struct ClientConfiguration: Sendable {
 
     /// Creates the librdkafka configuration object. The caller owns it.
     ///
-    /// - Throws: ``EventLogError`` with `badConfiguration`. The message names the property, its value and the reason.
-    func makeNative() throws(EventLogError) -> OpaquePointer {
+    /// - Throws: ``KafkaError`` with `badConfiguration`. The message names the property, its value and the reason.
+    func makeNative() throws(KafkaError) -> OpaquePointer {
         try validate()
         guard let native = rd_kafka_conf_new() else {
-            throw EventLogError(
+            throw KafkaError(
                 kind: .fatal, name: "_CRIT_SYS_RESOURCE",
                 message: "There is not enough memory to create a Kafka configuration.")
         }
-        do throws(EventLogError) {
+        do throws(KafkaError) {
             let known = defaults.filter { name, _ in
                 !ClientConfiguration.newerDefaults.contains(name) || ClientConfiguration.isKnown(name, to: native)
             }
@@ -110,16 +110,16 @@ struct ClientConfiguration: Sendable {
         return native
     }
 
-    private func validate() throws(EventLogError) {
+    private func validate() throws(KafkaError) {
         guard base.bootstrapServers.contains(where: { !$0.isWhitespace }) else {
-            throw EventLogError(
+            throw KafkaError(
                 kind: .badConfiguration, name: "_INVALID_ARG",
                 message: "The Kafka property bootstrap.servers is empty.",
                 nextStep: "Specify at least one broker as host:port.")
         }
         for name in base.properties.keys.sorted() {
             guard let reason = ClientConfiguration.reserved[name] else { continue }
-            throw EventLogError(
+            throw KafkaError(
                 kind: .badConfiguration, name: "_INVALID_ARG",
                 message: "The Kafka property \(name) cannot be set, because \(reason).",
                 nextStep: "Remove \(name) from the configuration.")
@@ -131,18 +131,18 @@ struct ClientConfiguration: Sendable {
         return rd_kafka_conf_get(native, name, nil, &size) == RD_KAFKA_CONF_OK
     }
 
-    private static func set(_ name: String, to value: String, in native: OpaquePointer) throws(EventLogError) {
+    private static func set(_ name: String, to value: String, in native: OpaquePointer) throws(KafkaError) {
         let (result, errorText) = withErrorText { text, size in rd_kafka_conf_set(native, name, value, text, size) }
         switch result {
         case RD_KAFKA_CONF_OK: return
         case RD_KAFKA_CONF_UNKNOWN:
-            throw EventLogError(
+            throw KafkaError(
                 kind: .badConfiguration, name: "_INVALID_ARG",
                 message: "The Kafka property \(name) does not exist: \(errorText)",
                 nextStep: "Check its spelling against librdkafka's CONFIGURATION.md.")
         default:
             let shown = name.contains("password") || name.contains("secret") ? "(hidden)" : "\"\(value)\""
-            throw EventLogError(
+            throw KafkaError(
                 kind: .badConfiguration, name: "_INVALID_ARG",
                 message: "The Kafka property \(name) cannot be \(shown): \(errorText)",
                 nextStep: "Correct the value of \(name).")

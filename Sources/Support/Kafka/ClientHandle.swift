@@ -53,11 +53,11 @@ final class ClientHandle: Sendable {
     ///   - name: The name of the thread, which also appears in errors and logs.
     ///   - onDelivery: Receives delivery reports. Only producers use it.
     ///   - onStatistics: Receives librdkafka's statistics. By default they become metrics.
-    /// - Throws: ``EventLogError`` with `badConfiguration`, or `fatal` if librdkafka cannot start its threads.
+    /// - Throws: ``KafkaError`` with `badConfiguration`, or `fatal` if librdkafka cannot start its threads.
     init(
         _ configuration: ClientConfiguration, name: String, logger: Logger,
         onDelivery: ClientObserver.Delivery? = nil, onStatistics: ClientObserver.Statistics? = nil
-    ) throws(EventLogError) {
+    ) throws(KafkaError) {
         let isConsumer = configuration.role == .consumer
         let native = try configuration.makeNative()
         let outage = OutageMonitor.shared(configuration.base, logger: logger)
@@ -71,7 +71,7 @@ final class ClientHandle: Sendable {
         }
         guard let created else {
             rd_kafka_conf_destroy(native)
-            throw EventLogError(
+            throw KafkaError(
                 kind: .badConfiguration, name: "_INVALID_ARG",
                 message: "The Kafka client \(name) cannot start: \(errorText)",
                 nextStep: "Correct the Kafka properties.")
@@ -92,9 +92,9 @@ final class ClientHandle: Sendable {
     ///
     /// - Throws: The job's error, or `closed` if the client is closing.
     func run<Value: Sendable>(
-        _ body: @escaping @Sendable (OpaquePointer) -> Result<Value, EventLogError>
-    ) async throws(EventLogError) -> Value {
-        let outcome: Result<Value, EventLogError> = await withCheckedContinuation { continuation in
+        _ body: @escaping @Sendable (OpaquePointer) -> Result<Value, KafkaError>
+    ) async throws(KafkaError) -> Value {
+        let outcome: Result<Value, KafkaError> = await withCheckedContinuation { continuation in
             let accepted = enqueue { handle in continuation.resume(returning: body(handle)) }
             if !accepted { continuation.resume(returning: .failure(.closed(name))) }
         }
@@ -103,9 +103,9 @@ final class ClientHandle: Sendable {
 
     /// Runs a throwing job on the client's thread after all earlier jobs, and returns its result.
     func run<Value: Sendable>(
-        _ body: @escaping @Sendable (OpaquePointer) throws(EventLogError) -> Value
-    ) async throws(EventLogError) -> Value {
-        try await run { handle in Result { () throws(EventLogError) in try body(handle) } }
+        _ body: @escaping @Sendable (OpaquePointer) throws(KafkaError) -> Value
+    ) async throws(KafkaError) -> Value {
+        try await run { handle in Result { () throws(KafkaError) in try body(handle) } }
     }
 
     /// Runs a job on the client's thread without waiting for it.
@@ -137,21 +137,21 @@ final class ClientHandle: Sendable {
     }
 
     /// Runs `body` on the caller's thread and keeps the client alive until it returns. `body` must not block.
-    func use<Value>(_ body: (OpaquePointer) -> Value) throws(EventLogError) -> Value {
+    func use<Value>(_ body: (OpaquePointer) -> Value) throws(KafkaError) -> Value {
         try useWithMainQueue { handle, _ in body(handle) }
     }
 
     /// Works like ``use(_:)``, and also passes the queue that the client's thread serves.
     func useWithMainQueue<Value>(
         _ body: (_ handle: OpaquePointer, _ mainQueue: OpaquePointer) -> Value
-    ) throws(EventLogError) -> Value {
+    ) throws(KafkaError) -> Value {
         let handle = try enter()
         defer { leave() }
         return body(handle, mainQueue)
     }
 
     /// Returns the librdkafka handle and keeps the client alive until the matching call of ``leave()``.
-    func enter() throws(EventLogError) -> OpaquePointer {
+    func enter() throws(KafkaError) -> OpaquePointer {
         let entered = state.withLock { state in
             if state.isClosing { return false }
             state.users += 1
@@ -242,7 +242,7 @@ final class ClientHandle: Sendable {
     }
 }
 
-extension EventLogError {
+extension KafkaError {
     /// Creates the error for a failed request of `client`.
     init(
         _ code: rd_kafka_resp_err_t, _ context: String, detail: String? = nil, kind: Kind? = nil,

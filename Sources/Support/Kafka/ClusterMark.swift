@@ -28,7 +28,7 @@ package enum ClusterMark {
 
     /// Checks that the topics belong to this node's cluster and have a compatible data format.
     ///
-    /// - Throws: ``OrchestraError`` with `badConfiguration` if they do not, or ``EventLogError`` if Kafka cannot be
+    /// - Throws: ``OrchestraError`` with `badConfiguration` if they do not, or ``KafkaError`` if Kafka cannot be
     ///   reached.
     /// - Returns: The newest version that has written to the cluster, including this node's.
     @discardableResult
@@ -42,10 +42,10 @@ package enum ClusterMark {
                 return exists ? try await admin.watermarks(of: place, timeout: .seconds(10)).high : 0
             }
             let heartbeats = try await consumer.open([place: .beginning])
-            newest = try await check(kafka, upTo: end) { () async throws(EventLogError) in
+            newest = try await check(kafka, upTo: end) { () async throws(KafkaError) in
                 try await heartbeats.next(maximumRecords: 1_000)
             }
-        } catch let error as EventLogError where error.kind == .unknownTopic {
+        } catch let error as KafkaError where error.kind == .unknownTopic {
             // No silo has created the topic yet.
         } catch {
             await consumer.close()
@@ -64,7 +64,7 @@ package enum ClusterMark {
     @discardableResult
     package static func check(
         _ kafka: KafkaConfiguration, upTo end: Int64,
-        reading next: () async throws(EventLogError) -> [RecordStreamEvent]
+        reading next: () async throws(KafkaError) -> [RecordStreamEvent]
     ) async throws -> Int {
         var latest: [Bytes?: ConsumedRecord] = [:]
         var offset: Int64 = 0

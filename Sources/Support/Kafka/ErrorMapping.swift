@@ -1,6 +1,6 @@
 internal import OrchestraCRdKafka
 
-extension EventLogError {
+extension KafkaError {
     /// Creates an error from a librdkafka error code.
     ///
     /// - Parameters:
@@ -14,10 +14,10 @@ extension EventLogError {
         bootstrapServers: String? = nil
     ) {
         let text = detail.flatMap { $0.isEmpty ? nil : $0 } ?? String(cString: rd_kafka_err2str(code))
-        let kind = kind ?? EventLogError.kind(of: code)
+        let kind = kind ?? KafkaError.kind(of: code)
         self.init(
             kind: kind, name: String(cString: rd_kafka_err2name(code)), message: "Failed to \(context): \(text)",
-            nextStep: EventLogError.nextStep(for: code, kind: kind, bootstrapServers: bootstrapServers))
+            nextStep: KafkaError.nextStep(for: code, kind: kind, bootstrapServers: bootstrapServers))
     }
 
     /// Creates the error for a failed request. If no broker responded, the message includes the last connection error.
@@ -30,7 +30,7 @@ extension EventLogError {
         }
         self.init(
             code: code, context: context, detail: text, kind: kind, bootstrapServers: outage.bootstrapServers)
-        isAlreadyLogged = EventLogError.mayBeCausedByOutage(code) && outage.explainsFailure()
+        isAlreadyLogged = KafkaError.mayBeCausedByOutage(code) && outage.explainsFailure()
     }
 
     /// Returns whether an outage of the whole Kafka cluster can cause this error.
@@ -44,8 +44,8 @@ extension EventLogError {
         }
     }
 
-    static func closed(_ client: String) -> EventLogError {
-        EventLogError(kind: .closed, name: "_DESTROY", message: "The Kafka client \(client) is closed.")
+    static func closed(_ client: String) -> KafkaError {
+        KafkaError(kind: .closed, name: "_DESTROY", message: "The Kafka client \(client) is closed.")
     }
 
     /// Classifies an error code. Codes that are not listed are treated as transient.

@@ -45,11 +45,11 @@ package final class GroupConsumer: Sendable {
     ///     them.
     ///   - sessionTimeout: How long a member can miss heartbeats before the group removes it. The default is 10
     ///     seconds.
-    /// - Throws: ``EventLogError`` with `badConfiguration` if the Kafka configuration is invalid.
+    /// - Throws: ``KafkaError`` with `badConfiguration` if the Kafka configuration is invalid.
     package init(
         _ configuration: KafkaConfiguration, groupID: String, topics: [String], instanceID: String? = nil,
         sessionTimeout: Duration = .seconds(10), logger: Logger
-    ) throws(EventLogError) {
+    ) throws(KafkaError) {
         let session = max(1000, sessionTimeout.wholeMilliseconds)
         var fixed = ClientConfiguration.consumerFixed
         fixed["group.id"] = configuration.names.prefix + groupID
@@ -89,7 +89,7 @@ package final class GroupConsumer: Sendable {
             PartitionList.with(topics.map { TopicPartition($0) }, client.names) { rd_kafka_subscribe(handle, $0) }
         }
         guard code == RD_KAFKA_RESP_ERR_NO_ERROR else {
-            throw EventLogError(code, "subscribe to \(topics)", kind: .badConfiguration, on: client)
+            throw KafkaError(code, "subscribe to \(topics)", kind: .badConfiguration, on: client)
         }
     }
 
@@ -104,12 +104,12 @@ package final class GroupConsumer: Sendable {
     /// its batch. Calling this method acknowledges a revocation that the previous call returned. Only one task may call
     /// it at a time.
     ///
-    /// - Throws: ``EventLogError`` with one of these kinds:
+    /// - Throws: ``KafkaError`` with one of these kinds:
     ///   - `unknownTopic` if a topic does not exist yet. Call again, because the consumer keeps checking for the topic.
     ///   - `fenced` if another process uses the same `instanceID`, or `fatal`. Close this consumer.
     ///   - `closed` if the consumer was closed or the task was cancelled. Cancellation loses no events, and the next
     ///     call continues from the same position.
-    package func next(maximumRecords: Int) async throws(EventLogError) -> [GroupEvent] {
+    package func next(maximumRecords: Int) async throws(KafkaError) -> [GroupEvent] {
         if membership.hasOpenRevocation {
             try await client.run { [membership] in membership.acknowledgeRevocation($0) }
         }
@@ -130,11 +130,11 @@ package final class GroupConsumer: Sendable {
     /// Commits offsets for the group.
     ///
     /// - Parameter nextOffsets: The next offset to read in each partition.
-    /// - Throws: ``EventLogError`` with `fenced` if the group has reassigned the partitions, or with `retriable`,
+    /// - Throws: ``KafkaError`` with `fenced` if the group has reassigned the partitions, or with `retriable`,
     ///   `timedOut` or `closed`.
-    package func commit(_ nextOffsets: [TopicPartition: Int64]) async throws(EventLogError) {
+    package func commit(_ nextOffsets: [TopicPartition: Int64]) async throws(KafkaError) {
         guard !nextOffsets.isEmpty else { return }
-        let outcome: Result<Void, EventLogError> = await withCheckedContinuation { continuation in
+        let outcome: Result<Void, KafkaError> = await withCheckedContinuation { continuation in
             membership.commit(nextOffsets, continuation)
         }
         try outcome.get()
@@ -177,7 +177,7 @@ package final class GroupConsumer: Sendable {
         // librdkafka leaves after the revocation has been acknowledged, and reports that only by clearing the member
         // id.
         while !Task.isCancelled {
-            let isMember = try? await client.run { [self] handle throws(EventLogError) in
+            let isMember = try? await client.run { [self] handle throws(KafkaError) in
                 if let change = poll(maximum: .max).change { _ = membership.apply(change, handle) }
                 membership.acknowledgeRevocation(handle)
                 return GroupConsumer.isMember(handle)
@@ -192,7 +192,7 @@ package final class GroupConsumer: Sendable {
         client.enqueue { _ = rd_kafka_unsubscribe($0) }
         // The consumer leaves after the reader has acknowledged the revocation, which must precede the next join.
         for _ in 0..<100 where !Task.isCancelled {
-            let isMember = try? await client.run { handle throws(EventLogError) in GroupConsumer.isMember(handle) }
+            let isMember = try? await client.run { handle throws(KafkaError) in GroupConsumer.isMember(handle) }
             guard isMember == true else { break }
             try? await Task.sleep(for: .milliseconds(50))
         }

@@ -26,8 +26,8 @@ final class GroupMembership: Sendable {
 
     private struct State {
         var hasOpenRevocation = false
-        var failure: EventLogError?
-        var fatalFailure: EventLogError?
+        var failure: KafkaError?
+        var fatalFailure: KafkaError?
         var commits: [ObjectIdentifier: Commit] = [:]
     }
 
@@ -45,11 +45,11 @@ final class GroupMembership: Sendable {
     var hasOpenRevocation: Bool { state.withLock { $0.hasOpenRevocation } }
 
     /// Applies a rebalance and returns the event for the reader. Call it on the client's thread.
-    func apply(_ change: Change, _ handle: OpaquePointer) -> Result<GroupEvent, EventLogError> {
+    func apply(_ change: Change, _ handle: OpaquePointer) -> Result<GroupEvent, KafkaError> {
         if change.isAssignment {
             let code = PartitionList.with(change.partitions, client.names) { rd_kafka_assign(handle, $0) }
             guard code == RD_KAFKA_RESP_ERR_NO_ERROR else {
-                return .failure(EventLogError(code, "assign partitions", on: client))
+                return .failure(KafkaError(code, "assign partitions", on: client))
             }
             return .success(.assigned(change.partitions))
         }
@@ -88,7 +88,7 @@ final class GroupMembership: Sendable {
     }
 
     /// Returns the stored failure. A fatal failure is returned by every call, and any other failure only once.
-    func nextFailure() -> EventLogError? {
+    func nextFailure() -> KafkaError? {
         state.withLock { state in
             defer { state.failure = nil }
             return state.fatalFailure ?? state.failure
@@ -97,7 +97,7 @@ final class GroupMembership: Sendable {
 
     /// Sends an offset commit. The client's thread resumes `continuation` when the response arrives.
     func commit(
-        _ offsets: [TopicPartition: Int64], _ continuation: CheckedContinuation<Result<Void, EventLogError>, Never>
+        _ offsets: [TopicPartition: Int64], _ continuation: CheckedContinuation<Result<Void, KafkaError>, Never>
     ) {
         let commit = Commit(membership: self, continuation: continuation)
         state.withLock { $0.commits[ObjectIdentifier(commit)] = commit }
@@ -134,13 +134,13 @@ final class GroupMembership: Sendable {
         queue.destroy { rd_kafka_consumer_close(handle) }
     }
 
-    fileprivate func finish(_ commit: Commit, _ outcome: Result<Void, EventLogError>) {
+    fileprivate func finish(_ commit: Commit, _ outcome: Result<Void, KafkaError>) {
         let isFirst = state.withLock { $0.commits.removeValue(forKey: ObjectIdentifier(commit)) != nil }
         if isFirst { commit.continuation.resume(returning: outcome) }
     }
 
-    fileprivate func failure(_ code: rd_kafka_resp_err_t) -> EventLogError {
-        EventLogError(code, "commit offsets", on: client)
+    fileprivate func failure(_ code: rd_kafka_resp_err_t) -> KafkaError {
+        KafkaError(code, "commit offsets", on: client)
     }
 }
 
@@ -148,9 +148,9 @@ final class GroupMembership: Sendable {
 /// address.
 private final class Commit: Sendable {
     private unowned let membership: GroupMembership
-    let continuation: CheckedContinuation<Result<Void, EventLogError>, Never>
+    let continuation: CheckedContinuation<Result<Void, KafkaError>, Never>
 
-    init(membership: GroupMembership, continuation: CheckedContinuation<Result<Void, EventLogError>, Never>) {
+    init(membership: GroupMembership, continuation: CheckedContinuation<Result<Void, KafkaError>, Never>) {
         self.membership = membership
         self.continuation = continuation
     }

@@ -13,8 +13,8 @@ package final class GroupOffsetWriter: Sendable {
     /// Creates a writer.
     ///
     /// - Parameter groupID: The id of the group, which must have no members.
-    /// - Throws: ``EventLogError`` with `badConfiguration` if the Kafka configuration is invalid.
-    package init(_ configuration: KafkaConfiguration, groupID: String, logger: Logger) throws(EventLogError) {
+    /// - Throws: ``KafkaError`` with `badConfiguration` if the Kafka configuration is invalid.
+    package init(_ configuration: KafkaConfiguration, groupID: String, logger: Logger) throws(KafkaError) {
         var fixed = ClientConfiguration.consumerFixed
         fixed["group.id"] = configuration.names.prefix + groupID
         // This client never joins the group. The session timeout only limits how long closing waits for a commit whose
@@ -37,15 +37,15 @@ package final class GroupOffsetWriter: Sendable {
     /// - Parameters:
     ///   - offsets: The next offset to read in each partition.
     ///   - timeout: How long to wait for the group coordinator. librdkafka itself would wait indefinitely.
-    /// - Throws: ``EventLogError`` with one of these kinds:
+    /// - Throws: ``KafkaError`` with one of these kinds:
     ///   - `timedOut`, in which case the offsets may still be committed later.
     ///   - `fenced` if the group has members.
     ///   - `closed` if the writer was closed or the task was cancelled.
     ///   - `retriable`, `unknownTopic` or `fatal`.
-    package func commit(_ offsets: [TopicPartition: Int64], timeout: Duration) async throws(EventLogError) {
+    package func commit(_ offsets: [TopicPartition: Int64], timeout: Duration) async throws(KafkaError) {
         guard !offsets.isEmpty else { return }
         let commit = try OffsetCommit(offsets, client: client)
-        let outcome = await withTaskGroup(of: Result<Void, EventLogError>?.self) { group in
+        let outcome = await withTaskGroup(of: Result<Void, KafkaError>?.self) { group in
             group.addTask { await commit.outcome() }
             group.addTask {
                 // The sleep is cancelled when the response arrives.
@@ -72,7 +72,7 @@ private final class OffsetCommit: Sendable {
     private let client: ClientHandle
     private let responses: WakingQueue
 
-    init(_ offsets: [TopicPartition: Int64], client: ClientHandle) throws(EventLogError) {
+    init(_ offsets: [TopicPartition: Int64], client: ClientHandle) throws(KafkaError) {
         self.client = client
         let handle = try client.enter()
         let queue: OpaquePointer = rd_kafka_queue_new(handle)
@@ -87,7 +87,7 @@ private final class OffsetCommit: Sendable {
         client.leave()
     }
 
-    func outcome() async -> Result<Void, EventLogError> {
+    func outcome() async -> Result<Void, KafkaError> {
         while true {
             responses.arm()
             var code: rd_kafka_resp_err_t?
@@ -100,11 +100,11 @@ private final class OffsetCommit: Sendable {
             case let code?: return .failure(error(code))
             case nil: break
             }
-            do throws(EventLogError) { try await responses.wait() } catch { return .failure(error) }
+            do throws(KafkaError) { try await responses.wait() } catch { return .failure(error) }
         }
     }
 
-    func error(_ code: rd_kafka_resp_err_t) -> EventLogError {
-        EventLogError(code, "commit the offsets of a consumer group", on: client)
+    func error(_ code: rd_kafka_resp_err_t) -> KafkaError {
+        KafkaError(code, "commit the offsets of a consumer group", on: client)
     }
 }

@@ -5,12 +5,12 @@ internal import OrchestraCore
 enum Metadata {
     /// Returns the number of partitions of a topic, or `nil` if the topic does not exist.
     ///
-    /// - Throws: ``EventLogError`` with `timedOut`, `retriable` or `fatal`.
+    /// - Throws: ``KafkaError`` with `timedOut`, `retriable` or `fatal`.
     static func partitionCount(
         of topic: String, _ handle: OpaquePointer, _ client: ClientHandle, timeoutMilliseconds: Int32
-    ) throws(EventLogError) -> Int32? {
+    ) throws(KafkaError) -> Int32? {
         guard let native = rd_kafka_topic_new(handle, client.names.kafkaName(of: topic), nil) else {
-            throw EventLogError(rd_kafka_last_error(), "look up the topic \"\(topic)\"", on: client)
+            throw KafkaError(rd_kafka_last_error(), "look up the topic \"\(topic)\"", on: client)
         }
         defer { rd_kafka_topic_destroy(native) }
         let counts = try counts(handle, client, only: native, timeoutMilliseconds: timeoutMilliseconds)
@@ -20,16 +20,16 @@ enum Metadata {
     /// Returns the partition counts of all topics, except those that belong to other Orchestra clusters.
     static func allPartitionCounts(
         _ handle: OpaquePointer, _ client: ClientHandle, timeoutMilliseconds: Int32
-    ) throws(EventLogError) -> [String: Int32] {
+    ) throws(KafkaError) -> [String: Int32] {
         try counts(handle, client, only: nil, timeoutMilliseconds: timeoutMilliseconds)
     }
 
     /// Returns the number of brokers and the replication factor of each topic.
     static func replication(
         _ handle: OpaquePointer, _ client: ClientHandle, timeoutMilliseconds: Int32
-    ) throws(EventLogError) -> Replication {
+    ) throws(KafkaError) -> Replication {
         try request(handle, client, only: nil, timeoutMilliseconds: timeoutMilliseconds) {
-            response throws(EventLogError) in
+            response throws(KafkaError) in
             var replicationFactors: [String: Int] = [:]
             for topic in topics(of: response) where topic.partition_cnt > 0 {
                 guard let name = client.names.topic(ofKafkaName: String(cString: topic.topic)) else { continue }
@@ -42,18 +42,18 @@ enum Metadata {
 
     private static func counts(
         _ handle: OpaquePointer, _ client: ClientHandle, only topic: OpaquePointer?, timeoutMilliseconds: Int32
-    ) throws(EventLogError) -> [String: Int32] {
+    ) throws(KafkaError) -> [String: Int32] {
         try request(handle, client, only: topic, timeoutMilliseconds: timeoutMilliseconds) {
-            response throws(EventLogError) in
+            response throws(KafkaError) in
             var counts: [String: Int32] = [:]
             for topic in topics(of: response) {
                 let kafkaName = String(cString: topic.topic)
                 guard let name = client.names.topic(ofKafkaName: kafkaName) else { continue }
-                switch EventLogError.kind(of: topic.err) {
+                switch KafkaError.kind(of: topic.err) {
                 case _ where topic.err == RD_KAFKA_RESP_ERR_NO_ERROR || topic.partition_cnt > 0:
                     counts[name] = topic.partition_cnt
                 case .unknownTopic: continue
-                default: throw EventLogError(topic.err, "look up the topic \(kafkaName)", on: client)
+                default: throw KafkaError(topic.err, "look up the topic \(kafkaName)", on: client)
                 }
             }
             return counts
@@ -66,12 +66,12 @@ enum Metadata {
 
     private static func request<Response>(
         _ handle: OpaquePointer, _ client: ClientHandle, only topic: OpaquePointer?, timeoutMilliseconds: Int32,
-        read: (rd_kafka_metadata) throws(EventLogError) -> Response
-    ) throws(EventLogError) -> Response {
+        read: (rd_kafka_metadata) throws(KafkaError) -> Response
+    ) throws(KafkaError) -> Response {
         var response: UnsafePointer<rd_kafka_metadata>?
         let code = rd_kafka_metadata(handle, topic == nil ? 1 : 0, topic, &response, timeoutMilliseconds)
         guard code == RD_KAFKA_RESP_ERR_NO_ERROR, let response else {
-            throw EventLogError(code, "fetch topic metadata", on: client)
+            throw KafkaError(code, "fetch topic metadata", on: client)
         }
         defer { rd_kafka_metadata_destroy(response) }
         return try read(response.pointee)

@@ -45,10 +45,10 @@ package final class PartitionConsumer: Sendable {
     /// - Parameter wait: The maximum time that the broker holds a fetch request. A partition that is opened while the
     ///   others are idle may wait this long for its first fetch. Shorter values cause more requests. The default is 200
     ///   ms.
-    /// - Throws: ``EventLogError`` with `badConfiguration` if the Kafka configuration is invalid.
+    /// - Throws: ``KafkaError`` with `badConfiguration` if the Kafka configuration is invalid.
     package init(
         _ configuration: KafkaConfiguration, isolation: Isolation, wait: Duration = .milliseconds(200), logger: Logger
-    ) throws(EventLogError) {
+    ) throws(KafkaError) {
         var fixed = ClientConfiguration.consumerFixed
         // librdkafka requires a group id even for manual assignment. No offsets are ever committed for this group.
         fixed["group.id"] = "\(configuration.names.prefix)\(configuration.clientID).partitions"
@@ -86,12 +86,12 @@ package final class PartitionConsumer: Sendable {
     ///
     /// - Parameter starts: The start position of each partition. None of the partitions may already be open.
     /// - Returns: The stream. Close it to stop reading.
-    /// - Throws: ``EventLogError`` with one of these kinds:
+    /// - Throws: ``KafkaError`` with one of these kinds:
     ///   - `unknownTopic` if a topic or partition does not exist.
     ///   - `retriable` if a partition is still open.
     ///   - `timedOut` if no broker responds within 10 seconds.
     ///   - `fatal` or `closed`.
-    package func open(_ starts: [TopicPartition: StartOffset]) async throws(EventLogError) -> RecordStream {
+    package func open(_ starts: [TopicPartition: StartOffset]) async throws(KafkaError) -> RecordStream {
         let stream = try await client.run { [assignment] in assignment.open($0, starts.mapValues(\.native)) }
         return RecordStream(
             client: client, assignment: assignment, stream: stream, pacer: makePacer(), wakeFetchers: wakeFetchers)
@@ -135,8 +135,8 @@ final class Assignment: Sendable {
         self.client = client
     }
 
-    func open(_ handle: OpaquePointer, _ starts: [TopicPartition: Int64]) -> Result<PartitionStream, EventLogError> {
-        do throws(EventLogError) {
+    func open(_ handle: OpaquePointer, _ starts: [TopicPartition: Int64]) -> Result<PartitionStream, KafkaError> {
+        do throws(KafkaError) {
             try check(handle, starts.keys.sorted())
         } catch {
             return .failure(error)
@@ -155,7 +155,7 @@ final class Assignment: Sendable {
         let error = PartitionList.with(starts, client.names) { rd_kafka_incremental_assign(handle, $0) }
         if let failure = CallFailure(consuming: error) {
             destroy(stream)
-            return .failure(EventLogError(failure.code, "open partitions", detail: failure.message, on: client))
+            return .failure(KafkaError(failure.code, "open partitions", detail: failure.message, on: client))
         }
         state.withLock { state in
             state.streams[ObjectIdentifier(stream)] = stream
@@ -202,10 +202,10 @@ final class Assignment: Sendable {
 
     /// Checks that the partitions exist and are not already open. librdkafka reports an unknown partition only in a log
     /// message, and only after a long delay.
-    private func check(_ handle: OpaquePointer, _ partitions: [TopicPartition]) throws(EventLogError) {
+    private func check(_ handle: OpaquePointer, _ partitions: [TopicPartition]) throws(KafkaError) {
         for partition in partitions {
             guard !state.withLock({ $0.open.contains(partition) }) else {
-                throw EventLogError(
+                throw KafkaError(
                     kind: .retriable, name: "_CONFLICT",
                     message: "The partition \(partition) is already open in \(client.name).",
                     nextStep: "Close the stream that reads it first.")
@@ -215,7 +215,7 @@ final class Assignment: Sendable {
                 of: partition.topic, handle, client, timeoutMilliseconds: Assignment.metadataTimeoutMilliseconds)
             state.withLock { $0.counts[partition.topic] = count ?? 0 }
             guard let count, (0..<count).contains(partition.partition) else {
-                throw EventLogError(
+                throw KafkaError(
                     RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART, "open \(partition)",
                     detail: count.map { "the topic has \($0) partitions" } ?? "the topic does not exist", on: client)
             }

@@ -58,10 +58,10 @@ package final class Producer: Sendable {
 
     /// Creates a producer, which connects in the background.
     ///
-    /// - Throws: ``EventLogError`` with `badConfiguration` if the Kafka configuration is invalid.
+    /// - Throws: ``KafkaError`` with `badConfiguration` if the Kafka configuration is invalid.
     package init(
         _ configuration: KafkaConfiguration, bounds: Bounds = Bounds(), logger: Logger
-    ) throws(EventLogError) {
+    ) throws(KafkaError) {
         let properties = ClientConfiguration(
             configuration, role: .producer,
             defaults: [
@@ -88,14 +88,14 @@ package final class Producer: Sendable {
     /// Sends one record.
     ///
     /// - Returns: The record's offset, after all replicas have acknowledged it.
-    /// - Throws: ``EventLogError`` with one of these kinds:
+    /// - Throws: ``KafkaError`` with one of these kinds:
     ///   - `queueFull`, immediately, if too many records are outstanding.
     ///   - `timedOut` if the record was definitely not written within `message.timeout.ms` (30 seconds by default).
     ///   - `outcomeUnknown` if the record may have been written.
     ///   - `fatal` if the producer must be closed and replaced.
     ///   - `tooLarge`, `unknownTopic` or `closed`.
-    package func send(_ record: ProducerRecord) async throws(EventLogError) -> Int64 {
-        let outcome: Result<Int64, EventLogError> = await withCheckedContinuation { continuation in
+    package func send(_ record: ProducerRecord) async throws(KafkaError) -> Int64 {
+        let outcome: Result<Int64, KafkaError> = await withCheckedContinuation { continuation in
             submit(record) { continuation.resume(returning: $0) }
         }
         return try outcome.get()
@@ -105,7 +105,7 @@ package final class Producer: Sendable {
     ///
     /// - Returns: The offset or error of each record, after all records have completed. See ``send(_:)->Int64`` for the
     ///   errors.
-    package func send(_ records: [ProducerRecord]) async -> [Result<Int64, EventLogError>] {
+    package func send(_ records: [ProducerRecord]) async -> [Result<Int64, KafkaError>] {
         guard !records.isEmpty else { return [] }
         return await withCheckedContinuation { continuation in
             let collector = Collector(count: records.count) { continuation.resume(returning: $0) }
@@ -164,9 +164,9 @@ package final class Producer: Sendable {
         client.enqueue { rd_kafka_flush($0, 1) }
     }
 
-    private func sendError(for record: ProducerRecord, _ code: rd_kafka_resp_err_t) -> EventLogError {
+    private func sendError(for record: ProducerRecord, _ code: rd_kafka_resp_err_t) -> KafkaError {
         let isFatal = code == RD_KAFKA_RESP_ERR__FATAL || code == RD_KAFKA_RESP_ERR__FENCED
-        return EventLogError(code, "send \(record)", kind: isFatal ? .fatal : nil, on: client)
+        return KafkaError(code, "send \(record)", kind: isFatal ? .fatal : nil, on: client)
     }
 
     /// Handles a delivery report on the client's thread.
@@ -181,20 +181,20 @@ package final class Producer: Sendable {
 
     private static func outcome(
         of message: UnsafePointer<rd_kafka_message_t>, _ outage: OutageMonitor
-    ) -> Result<Int64, EventLogError> {
+    ) -> Result<Int64, KafkaError> {
         let code = message.pointee.err
         guard code != RD_KAFKA_RESP_ERR_NO_ERROR else { return .success(message.pointee.offset) }
         let topic = String(cString: rd_kafka_topic_name(message.pointee.rkt))
         let context = "send a record of \(message.pointee.len) bytes for \(topic)[\(message.pointee.partition)]"
         let mayBeWritten = rd_kafka_message_status(message) == RD_KAFKA_MSG_STATUS_POSSIBLY_PERSISTED
         return .failure(
-            EventLogError(code, context, kind: mayBeWritten ? .outcomeUnknown : nil, outage: outage))
+            KafkaError(code, context, kind: mayBeWritten ? .outcomeUnknown : nil, outage: outage))
     }
 }
 
 /// An outstanding record. librdkafka stores it as the message's opaque pointer.
 private final class Delivery: Sendable {
-    typealias Completion = @Sendable (Result<Int64, EventLogError>) -> Void
+    typealias Completion = @Sendable (Result<Int64, KafkaError>) -> Void
 
     let size: Int
     let completion: Completion
@@ -236,9 +236,9 @@ private final class Outstanding: Sendable {
         }
     }
 
-    func full(_ name: String) -> EventLogError {
+    func full(_ name: String) -> KafkaError {
         let (records, bytes) = used.withLock { $0 }
-        return EventLogError(
+        return KafkaError(
             kind: .queueFull, name: "_QUEUE_FULL",
             message: "The producer \(name) has \(records) outstanding records with a total of \(bytes) bytes. "
                 + "Its limits are \(bounds.records) records and \(bounds.bytes) bytes.",
@@ -249,20 +249,20 @@ private final class Outstanding: Sendable {
 /// Collects the results of a batch.
 private final class Collector: Sendable {
     private struct State {
-        var results: [Result<Int64, EventLogError>?]
+        var results: [Result<Int64, KafkaError>?]
         var missing: Int
     }
 
     private let state: Mutex<State>
-    private let completion: @Sendable ([Result<Int64, EventLogError>]) -> Void
+    private let completion: @Sendable ([Result<Int64, KafkaError>]) -> Void
 
-    init(count: Int, completion: @escaping @Sendable ([Result<Int64, EventLogError>]) -> Void) {
+    init(count: Int, completion: @escaping @Sendable ([Result<Int64, KafkaError>]) -> Void) {
         state = Mutex(State(results: Array(repeating: nil, count: count), missing: count))
         self.completion = completion
     }
 
-    func set(_ index: Int, to result: Result<Int64, EventLogError>) {
-        let complete = state.withLock { state -> [Result<Int64, EventLogError>]? in
+    func set(_ index: Int, to result: Result<Int64, KafkaError>) {
+        let complete = state.withLock { state -> [Result<Int64, KafkaError>]? in
             precondition(state.results[index] == nil, "Record \(index) completed twice.")
             state.results[index] = result
             state.missing -= 1

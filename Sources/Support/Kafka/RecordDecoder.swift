@@ -84,15 +84,15 @@ struct ConsumerFailure {
     }
 
     /// Returns the error to report to the reader, or `nil` if librdkafka retries the operation automatically.
-    func error(on client: ClientHandle) -> EventLogError? {
+    func error(on client: ClientHandle) -> KafkaError? {
         let context = partition.map { "read \($0)" } ?? "read from Kafka"
-        let kind = EventLogError.kind(of: code)
+        let kind = KafkaError.kind(of: code)
         if isFatal {
-            return EventLogError(code, context, detail: errorText, kind: kind == .fenced ? .fenced : .fatal, on: client)
+            return KafkaError(code, context, detail: errorText, kind: kind == .fenced ? .fenced : .fatal, on: client)
         }
         switch kind {
         case .offsetOutOfRange, .unknownTopic, .fatal, .fenced:
-            return EventLogError(code, context, detail: errorText, on: client)
+            return KafkaError(code, context, detail: errorText, on: client)
         default:
             return nil
         }

@@ -21,7 +21,7 @@ package final class RecordStream: Sendable {
     private let stream: PartitionStream
     private let wakeFetchers: FetcherWakeup
     private let pacer: Mutex<FetchPacer>
-    private let failure = Mutex<EventLogError?>(nil)
+    private let failure = Mutex<KafkaError?>(nil)
 
     init(
         client: ClientHandle, assignment: Assignment, stream: PartitionStream, pacer: FetchPacer,
@@ -42,12 +42,12 @@ package final class RecordStream: Sendable {
     ///
     /// If no event is available, the call suspends without blocking a thread.
     ///
-    /// - Throws: ``EventLogError`` with one of these kinds:
+    /// - Throws: ``KafkaError`` with one of these kinds:
     ///   - `offsetOutOfRange`, `unknownTopic` or `fatal`, after all earlier events have been delivered. The stream
     ///     cannot continue, so open a new one.
     ///   - `closed` if the stream or its consumer was closed, or the task was cancelled. Cancellation loses no events,
     ///     and the next call continues from the same position.
-    package func next(maximumRecords: Int) async throws(EventLogError) -> [RecordStreamEvent] {
+    package func next(maximumRecords: Int) async throws(KafkaError) -> [RecordStreamEvent] {
         while true {
             try stream.queue.check()
             stream.queue.arm()

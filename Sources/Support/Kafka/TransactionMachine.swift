@@ -53,9 +53,9 @@ struct TransactionMachine {
         /// Retry the call with the same arguments.
         case retry
         /// Abort the transaction, and then report the error.
-        case abort(EventLogError)
+        case abort(KafkaError)
         /// Report the error without making further calls.
-        case stop(EventLogError)
+        case stop(KafkaError)
     }
 
     private(set) var phase = Phase.created
@@ -78,25 +78,25 @@ struct TransactionMachine {
     }
 
     /// Returns the error that prevents a transaction from beginning, or `nil` if one can begin.
-    func errorIfNotReady() -> EventLogError? {
+    func errorIfNotReady() -> KafkaError? {
         switch phase {
         case .ready: nil
         case .created:
-            EventLogError(
+            KafkaError(
                 kind: .retriable, name: "_STATE",
                 message: "The transactional producer \(transactionalID) is not initialized.",
                 nextStep: "Call initialize(timeout:) first.")
         case .fenced:
-            EventLogError(
+            KafkaError(
                 kind: .fenced, name: "_FENCED",
                 message: "The transactional producer \(transactionalID) was fenced, or its id has expired.")
         case .fatal:
-            EventLogError(
+            KafkaError(
                 kind: .fatal, name: "_FATAL", message: "The transactional producer \(transactionalID) has failed.",
                 nextStep: "Close it and create a new one.")
         case .closed: .closed(transactionalID)
         case .initializing, .inTransaction, .committing, .aborting:
-            EventLogError(
+            KafkaError(
                 kind: .retriable, name: "_STATE",
                 message: "The transactional producer \(transactionalID) is busy (\(phase.rawValue)).")
         }
@@ -106,12 +106,12 @@ struct TransactionMachine {
     ///
     /// - Parameters:
     ///   - failure: librdkafka's classification of the failure.
-    ///   - error: The same failure as an ``EventLogError``.
+    ///   - error: The same failure as an ``KafkaError``.
     ///   - canRetry: Whether there is time left to retry the call.
     ///   - allDelivered: Whether every record of the transaction has been acknowledged. Only then can a commit have
     ///     reached the coordinator, so only then is its outcome in doubt.
     mutating func failed(
-        _ failure: CallFailure, error: EventLogError, canRetry: Bool, allDelivered: Bool
+        _ failure: CallFailure, error: KafkaError, canRetry: Bool, allDelivered: Bool
     ) -> Directive {
         let isInDoubt = phase == .committing && allDelivered
         if failure.isFatal || failure.code == RD_KAFKA_RESP_ERR__FATAL {
@@ -164,19 +164,19 @@ struct TransactionMachine {
     ///   - before: The producer id before the abort, or `nil` if it is unknown.
     ///   - after: The producer id after the abort, or `nil` if it is unknown.
     /// - Returns: The error to report for the transaction.
-    mutating func aborted(_ cause: EventLogError, from before: Int64?, to after: Int64?) -> EventLogError {
+    mutating func aborted(_ cause: KafkaError, from before: Int64?, to after: Int64?) -> KafkaError {
         if let before, before == after {
             enter(.ready)
             return cause
         }
         enter(.fenced)
-        return EventLogError(
+        return KafkaError(
             kind: abortFollowsCommit ? .outcomeUnknown : .fenced, name: "_FENCED",
             message: "The transactional producer \(transactionalID) did not keep its producer id, so its transactional "
                 + "id may have expired. The transaction was aborted after this error: \(cause.message)")
     }
 
-    private mutating func abort(_ error: EventLogError) -> Directive {
+    private mutating func abort(_ error: KafkaError) -> Directive {
         enter(.aborting)
         switch error.kind {
         case .tooLarge, .unknownTopic: return .abort(error)
@@ -185,16 +185,16 @@ struct TransactionMachine {
     }
 }
 
-extension EventLogError {
+extension KafkaError {
     /// Returns a copy of this error from an abort, with the error that caused the abort added to its message.
-    func addingAbortCause(_ cause: EventLogError) -> EventLogError {
+    func addingAbortCause(_ cause: KafkaError) -> KafkaError {
         var copy = self
         copy.message += " (cause of the abort: \(cause.message))"
         return copy
     }
 
     /// Returns a copy of this error with a different kind.
-    func with(_ kind: Kind) -> EventLogError {
+    func with(_ kind: Kind) -> KafkaError {
         var copy = self
         copy.kind = kind
         return copy

@@ -27,11 +27,11 @@ package final class TransactionalProducer: Sendable {
     ///   - transactionTimeout: The time after which the broker aborts an abandoned transaction. It is also the timeout
     ///     of ``commit(_:)``. The default is only 10 seconds, because an open transaction blocks the consumers of every
     ///     partition that it has written to.
-    /// - Throws: ``EventLogError`` with `badConfiguration` if the Kafka configuration is invalid.
+    /// - Throws: ``KafkaError`` with `badConfiguration` if the Kafka configuration is invalid.
     package init(
         _ configuration: KafkaConfiguration, transactionalID: String, transactionTimeout: Duration = .seconds(10),
         logger: Logger
-    ) throws(EventLogError) {
+    ) throws(KafkaError) {
         let milliseconds = max(1000, transactionTimeout.wholeMilliseconds)
         let properties = ClientConfiguration(
             configuration, role: .producer,
@@ -69,24 +69,24 @@ package final class TransactionalProducer: Sendable {
     /// The call waits while the coordinator completes that abort.
     ///
     /// - Parameter timeout: How long to keep retrying.
-    /// - Throws: ``EventLogError`` with one of these kinds:
+    /// - Throws: ``KafkaError`` with one of these kinds:
     ///   - `timedOut` or `retriable`, after which the call can be retried.
     ///   - `fenced` if an even newer producer has acquired the id.
     ///   - `fatal` or `closed`.
-    package func initialize(timeout: Duration) async throws(EventLogError) {
+    package func initialize(timeout: Duration) async throws(KafkaError) {
         try await client.run { [transactions] in transactions.initialize($0, timeout: timeout) }
     }
 
     /// Commits one batch. An empty batch sends no request, so it does not prove ownership.
     ///
-    /// - Throws: ``EventLogError`` with one of these kinds:
+    /// - Throws: ``KafkaError`` with one of these kinds:
     ///   - `abortable` if the transaction was aborted cleanly. No record is visible, and the batch can be retried.
     ///   - `tooLarge` or `unknownTopic`. No record is visible, and the batch must change before it is retried.
     ///   - `fenced` or `fatal` if the batch was definitely not committed and this producer is unusable.
     ///   - `outcomeUnknown` if the batch may have been committed. This producer is unusable.
     ///   - `retriable` if the producer is busy or not initialized.
     ///   - `closed`.
-    package func commit(_ records: [ProducerRecord]) async throws(EventLogError) {
+    package func commit(_ records: [ProducerRecord]) async throws(KafkaError) {
         guard !records.isEmpty else { return }
         try await client.run { [transactions] in transactions.commit($0, records) }
     }
@@ -95,7 +95,7 @@ package final class TransactionalProducer: Sendable {
     ///
     /// - Returns: The number of partitions, or `nil` if the broker has not reported it within a second.
     package func refreshPartitionCount(of topic: String) async -> Int32? {
-        try? await client.run { [client] handle throws(EventLogError) in
+        try? await client.run { [client] handle throws(KafkaError) in
             try Metadata.partitionCount(of: topic, handle, client, timeoutMilliseconds: 1_000)
         }
     }
@@ -135,8 +135,8 @@ private final class DeliveryCounter: Sendable {
     }
 
     var delivered: Int { state.withLock { $0.delivered } }
-    func failure(on client: ClientHandle) -> EventLogError? {
-        state.withLock { $0.firstFailure }.map { EventLogError($0.code, $0.context, on: client) }
+    func failure(on client: ClientHandle) -> KafkaError? {
+        state.withLock { $0.firstFailure }.map { KafkaError($0.code, $0.context, on: client) }
     }
 }
 
@@ -179,8 +179,8 @@ private final class Transactions: Sendable {
         machine.withLock { if $0.phase != .closed { $0.enter(.closed) } }
     }
 
-    func initialize(_ handle: OpaquePointer, timeout: Duration) -> Result<Void, EventLogError> {
-        let error = machine.withLock { machine -> EventLogError? in
+    func initialize(_ handle: OpaquePointer, timeout: Duration) -> Result<Void, KafkaError> {
+        let error = machine.withLock { machine -> KafkaError? in
             if machine.phase == .ready { return nil }
             if machine.phase != .created { return machine.errorIfNotReady() }
             machine.enter(.initializing)
@@ -202,7 +202,7 @@ private final class Transactions: Sendable {
         }.map { enter(.ready) }
     }
 
-    func commit(_ handle: OpaquePointer, _ records: [ProducerRecord]) -> Result<Void, EventLogError> {
+    func commit(_ handle: OpaquePointer, _ records: [ProducerRecord]) -> Result<Void, KafkaError> {
         if let error = machine.withLock({ $0.errorIfNotReady() }) { return .failure(error) }
         let deadline = ContinuousClock.now + timeout
         if let error = check(handle, records, deadline: deadline) { return .failure(error) }
@@ -230,12 +230,12 @@ private final class Transactions: Sendable {
     /// producer.
     private func check(
         _ handle: OpaquePointer, _ records: [ProducerRecord], deadline: ContinuousClock.Instant
-    ) -> EventLogError? {
+    ) -> KafkaError? {
         // A transaction has many records for few topics, so a linear search is faster than a dictionary lookup.
         var known: [(topic: String, partitions: Int32)] = []
         for record in records {
             guard record.size <= maximumRecordSize else {
-                return EventLogError(
+                return KafkaError(
                     RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE, "send \(record)",
                     detail: "message.max.bytes is \(maximumRecordSize)", on: client)
             }
@@ -244,12 +244,12 @@ private final class Transactions: Sendable {
                 known.append((record.topic, count))
                 continue
             }
-            do throws(EventLogError) {
+            do throws(KafkaError) {
                 let count = try Metadata.partitionCount(
                     of: record.topic, handle, client, timeoutMilliseconds: Admin.milliseconds(until: deadline))
                 partitionCounts.withLock { $0[record.topic] = count }
                 guard let count, (0..<count).contains(record.partition) else {
-                    return EventLogError(
+                    return KafkaError(
                         RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART, "send \(record)",
                         detail: count.map { "the topic has \($0) partitions" } ?? "the topic does not exist", on: client
                     )
@@ -264,7 +264,7 @@ private final class Transactions: Sendable {
 
     private func produce(
         _ handle: OpaquePointer, _ records: [ProducerRecord], _ step: Step
-    ) -> Result<Void, EventLogError> {
+    ) -> Result<Void, KafkaError> {
         for record in records {
             var code = record.produce(to: handle, topics: topics, opaque: nil)
             // The batch is larger than librdkafka's queue. Serving delivery reports drains the queue.
@@ -296,7 +296,7 @@ private final class Transactions: Sendable {
     /// Retries a call until it succeeds or the state machine returns an error.
     private func perform(
         _ handle: OpaquePointer, _ step: Step, _ call: () -> OpaquePointer?
-    ) -> Result<Void, EventLogError> {
+    ) -> Result<Void, KafkaError> {
         var backoff = Backoff(minimum: .milliseconds(10), maximum: .milliseconds(320))
         while let failure = CallFailure(consuming: call()) {
             if let outcome = handleFailure(handle, failure, step) { return outcome }
@@ -311,9 +311,9 @@ private final class Transactions: Sendable {
     /// - Returns: The outcome of the transaction, or `nil` if the call should be retried.
     private func handleFailure(
         _ handle: OpaquePointer, _ failure: CallFailure, _ step: Step
-    ) -> Result<Void, EventLogError>? {
+    ) -> Result<Void, KafkaError>? {
         let code = failure.isFatal ? fatalCode(handle) ?? failure.code : failure.code
-        var error = EventLogError(code, step.context, detail: failure.message, on: client)
+        var error = KafkaError(code, step.context, detail: failure.message, on: client)
         if failure.requiresAbort, let cause = deliveries.failure(on: client) { error = cause }
         let allDelivered = deliveries.delivered == step.expected
         let canRetry = ContinuousClock.now < step.deadline

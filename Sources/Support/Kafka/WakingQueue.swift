@@ -50,8 +50,8 @@ final class WakingQueue: Sendable {
 
     /// Suspends until an event has arrived since the last call of ``arm()``.
     ///
-    /// - Throws: ``EventLogError`` with `closed` after ``close()``, or if the task is cancelled.
-    func wait(isolation: isolated (any Actor)? = #isolation) async throws(EventLogError) {
+    /// - Throws: ``KafkaError`` with `closed` after ``close()``, or if the task is cancelled.
+    func wait(isolation: isolated (any Actor)? = #isolation) async throws(KafkaError) {
         await withTaskCancellationHandler {
             // Keeps the closure on the caller's executor.
             _ = isolation
@@ -72,10 +72,10 @@ final class WakingQueue: Sendable {
 
     /// Checks that reading can continue.
     ///
-    /// - Throws: ``EventLogError`` with `closed` after ``close()``, or if the task is cancelled.
-    func check() throws(EventLogError) {
+    /// - Throws: ``KafkaError`` with `closed` after ``close()``, or if the task is cancelled.
+    func check() throws(KafkaError) {
         if Task.isCancelled {
-            throw EventLogError(kind: .closed, name: "_DESTROY", message: "Reading from \(name) was cancelled.")
+            throw KafkaError(kind: .closed, name: "_DESTROY", message: "Reading from \(name) was cancelled.")
         }
         if state.withLock({ $0.isClosed }) { throw .closed(name) }
     }

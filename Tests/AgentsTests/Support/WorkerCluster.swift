@@ -2,8 +2,8 @@ import Foundation
 import Logging
 import OrchestraAvro
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraHTTPClient
+import OrchestraKafka
 import OrchestraLocalBroker
 import OrchestraLocalRegistry
 import OrchestraRecords

@@ -1,7 +1,7 @@
 import MetricsTestKit
 import OrchestraAvro
 import OrchestraCore
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraRecords
 import Synchronization
 import Testing

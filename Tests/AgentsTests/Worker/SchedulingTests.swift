@@ -1,5 +1,5 @@
 import OrchestraCore
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraRecords
 import Testing
 

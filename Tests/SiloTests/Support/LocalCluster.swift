@@ -1,8 +1,8 @@
 import Foundation
 import Logging
 import OrchestraAvro
-import OrchestraEventLog
 import OrchestraHTTPClient
+import OrchestraKafka
 import OrchestraLocalBroker
 import OrchestraLocalRegistry
 import OrchestraPlacement

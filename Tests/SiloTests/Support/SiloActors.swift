@@ -1,5 +1,5 @@
 import Dispatch
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraTesting
 
 @testable import OrchestraCore

@@ -3,8 +3,8 @@ import Logging
 import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 import OrchestraRecords
 
 /// Reads worker pools and dead letters from Kafka, and replays dead letters. It connects only while it serves a
@@ -129,7 +129,7 @@ struct KafkaEndpoint: Sendable {
             let record = try await read([partition: .offset(offset)], until: 1).first
             return record?.offset == offset ? record : nil
         } catch let error as OrchestraError {
-            let kind = (error.cause as? EventLogError)?.kind
+            let kind = (error.cause as? KafkaError)?.kind
             guard kind == .offsetOutOfRange || kind == .unknownTopic else { throw error }
             return nil
         }
@@ -180,7 +180,7 @@ struct KafkaEndpoint: Sendable {
         if letter.topic == Topics.commands {
             guard try await isReply(copy) else { throw KafkaEndpoint.orderedRecordProblem(letter) }
         }
-        do throws(EventLogError) {
+        do throws(KafkaError) {
             let offset = try await producer.send(copy)
             return [
                 "topic": .string(origin.topic), "partition": .integer(Int(origin.partition)),
@@ -219,7 +219,7 @@ struct KafkaEndpoint: Sendable {
     }
 
     private static func unavailable(_ error: any Error) -> any Error {
-        guard let error = error as? EventLogError, error.kind != .badConfiguration else { return error }
+        guard let error = error as? KafkaError, error.kind != .badConfiguration else { return error }
         return OrchestraError(.unavailable, "Kafka is unavailable.", nextStep: "Retry in a moment.", cause: error)
     }
 }

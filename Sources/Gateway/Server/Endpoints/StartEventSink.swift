@@ -1,8 +1,8 @@
 package import Logging
 package import OrchestraAvro
 package import OrchestraCore
-package import OrchestraEventLog
 import OrchestraGrains
+package import OrchestraKafka
 package import OrchestraRecords
 import OrchestraTransport
 import Synchronization
@@ -106,7 +106,7 @@ package final class KafkaStartEventSink: StartEventSink {
         }
     }
 
-    private func failure(_ error: EventLogError) -> OrchestraError {
+    private func failure(_ error: KafkaError) -> OrchestraError {
         let next = error.nextStep ?? "Retry in a moment."
         switch error.kind {
         case .queueFull:
@@ -154,7 +154,7 @@ package final class KafkaStartEventSink: StartEventSink {
             do {
                 try await ClusterMark.check(configuration.kafka, logger: logger)
                 return
-            } catch let error as EventLogError {
+            } catch let error as KafkaError {
                 state.withLock { $0.apply(.unreachable("the broker cannot be reached: \(error.message)")) }
             }
             try await Task.sleep(for: .milliseconds(500))
@@ -199,7 +199,7 @@ package final class KafkaStartEventSink: StartEventSink {
 
     private func checkTopic(_ admin: Admin) async -> TopicState {
         let topic = Topics.workflowStartEvents
-        do throws(EventLogError) {
+        do throws(KafkaError) {
             let counts = try await admin.partitionCounts(of: [topic], timeout: .seconds(5))
             guard let count = counts[topic] else {
                 return .misconfigured("topic \(topic) does not exist yet because no silo has started")

@@ -4,9 +4,9 @@ import Logging
 import OrchestraAvroRegistry
 import OrchestraBackup
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
 import OrchestraHTTPClient
+import OrchestraKafka
 import OrchestraNode
 import OrchestraSilo
 import ServiceLifecycle

@@ -3,8 +3,8 @@ import Logging
 import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraHTTPClient
+import OrchestraKafka
 import OrchestraNode
 import OrchestraSilo
 

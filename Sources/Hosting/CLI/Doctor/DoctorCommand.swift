@@ -3,9 +3,9 @@ import Foundation
 import Logging
 import OrchestraAgents
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
 import OrchestraHTTPClient
+import OrchestraKafka
 import OrchestraNode
 import OrchestraSilo
 import OrchestraTransport
@@ -147,7 +147,7 @@ struct DoctorCommand: ApplicationCommand {
         do {
             return try await Admin.with(kafka, logger: logger) { admin in
                 let replication: Replication
-                do throws(EventLogError) {
+                do throws(KafkaError) {
                     replication = try await admin.replication(timeout: .seconds(10))
                 } catch {
                     return [

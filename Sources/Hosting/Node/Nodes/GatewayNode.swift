@@ -4,10 +4,10 @@ import OrchestraAgents
 import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGateway
 import OrchestraGrains
 import OrchestraHTTPClient
+import OrchestraKafka
 import OrchestraSessions
 import OrchestraSilo
 import OrchestraTLS

@@ -3,9 +3,9 @@ package import Logging
 import OrchestraAvro
 import OrchestraAvroRegistry
 package import OrchestraCore
-package import OrchestraEventLog
 import OrchestraGateway
 package import OrchestraHTTPClient
+package import OrchestraKafka
 import OrchestraTransport
 
 /// The name, configuration and connection settings that every node needs.

@@ -1,10 +1,10 @@
 import OrchestraAgents
 import OrchestraBlobStores
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGateway
 import OrchestraGrains
 import OrchestraHTTPClient
+import OrchestraKafka
 import OrchestraMembershipNetwork
 import OrchestraSessions
 import OrchestraSilo

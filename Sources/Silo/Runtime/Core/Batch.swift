@@ -1,5 +1,5 @@
 package import OrchestraCore
-package import OrchestraEventLog
+package import OrchestraKafka
 import OrchestraRecords
 
 /// The inputs that one transaction consumes. The batch is kept until the transaction commits, so that it can be

@@ -1,7 +1,7 @@
 package import OrchestraAvro
 package import OrchestraCore
-package import OrchestraEventLog
 package import OrchestraGrains
+package import OrchestraKafka
 package import OrchestraPlacement
 package import OrchestraRecords
 

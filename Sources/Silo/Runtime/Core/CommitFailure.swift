@@ -1,4 +1,4 @@
-package import OrchestraEventLog
+package import OrchestraKafka
 
 /// The reason that a transaction did not commit, which determines how the partition recovers.
 package enum CommitFailure: Sendable, Hashable {
@@ -9,7 +9,7 @@ package enum CommitFailure: Sendable, Hashable {
     /// The batch may or may not have been committed, so the silo must take the partition over again.
     case ownershipInDoubt
 
-    package init(_ error: EventLogError) {
+    package init(_ error: KafkaError) {
         switch error.kind {
         case .tooLarge, .unknownTopic: self = .abortedByContent
         case .retriable, .timedOut, .queueFull: self = .abortedByTransport

@@ -1,7 +1,7 @@
 import OrchestraAvro
 package import OrchestraCore
-package import OrchestraEventLog
 import OrchestraGrains
+package import OrchestraKafka
 package import OrchestraRecords
 
 /// The dead letters of a batch.

@@ -1,4 +1,4 @@
-package import OrchestraEventLog
+package import OrchestraKafka
 package import OrchestraRecords
 
 /// Revokes the claims of a partition's previous owners, as part of the protocol described in ``PartitionClaims``.
@@ -7,8 +7,8 @@ package protocol OwnerFencing: Sendable {
     ///
     /// - Returns: The way in which the claim was revoked, or `nil` if it cannot be revoked yet and the caller should
     ///   retry.
-    /// - Throws: ``EventLogError`` if Kafka does not respond.
-    func revoke(_ claim: PartitionClaim, of partition: Int32) async throws(EventLogError) -> FencingResult?
+    /// - Throws: ``KafkaError`` if Kafka does not respond.
+    func revoke(_ claim: PartitionClaim, of partition: Int32) async throws(KafkaError) -> FencingResult?
 
     /// Returns whether a silo process is believed to have exited. Call this method on the silo's executor.
     func hasEnded(_ silo: String, generation: Int64) -> Bool

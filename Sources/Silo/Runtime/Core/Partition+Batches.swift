@@ -1,7 +1,7 @@
 import DequeModule
 import OrchestraCore
-package import OrchestraEventLog
 package import OrchestraGrains
+package import OrchestraKafka
 import OrchestraRecords
 
 /// Forms batches, publishes their results, and handles failed commits.
@@ -280,8 +280,8 @@ extension Partition {
     ///
     /// - Returns: An error if the partition can no longer be served.
     package mutating func failed(
-        _ batch: Batch, _ error: EventLogError, at instant: ContinuousClock.Instant
-    ) -> EventLogError? {
+        _ batch: Batch, _ error: KafkaError, at instant: ContinuousClock.Instant
+    ) -> KafkaError? {
         var batch = batch
         switch CommitFailure(error) {
         case .ownershipInDoubt: return error

@@ -1,7 +1,7 @@
 package import DequeModule
 package import OrchestraCore
-package import OrchestraEventLog
 package import OrchestraGrains
+package import OrchestraKafka
 package import OrchestraRecords
 
 /// The state and decision logic of one partition on one silo. This type performs no I/O.
@@ -33,7 +33,7 @@ package struct Partition: Sendable {
     package var isAssigned = false
     /// The error that ended the producer epoch in which the partition was claimed. If it is set, the partition must not
     /// be served.
-    package var endedEpoch: EventLogError?
+    package var endedEpoch: KafkaError?
     package var isOverBudget = false
 
     /// The in-memory grains, which exist only while the partition is served.
@@ -60,7 +60,7 @@ package struct Partition: Sendable {
     /// The events that were received from the input topics and have not been added to a batch.
     package var events: Deque<RecordStreamEvent> = []
     package var eventBytes = 0
-    package var inputError: EventLogError?
+    package var inputError: KafkaError?
     /// Whether a batch is in progress.
     package var isRunning = false
     /// The aborted batches, which are retried before any other work.
@@ -191,8 +191,8 @@ package struct Partition: Sendable {
     /// Starts serving the partition from the restored state.
     ///
     /// - Parameter silo: The name of this silo, which holds the claim.
-    /// - Throws: ``EventLogError`` if the producer's epoch has ended since the partition was claimed.
-    package mutating func beginService(as silo: String) throws(EventLogError) -> PendingReplies {
+    /// - Throws: ``KafkaError`` if the producer's epoch has ended since the partition was claimed.
+    package mutating func beginService(as silo: String) throws(KafkaError) -> PendingReplies {
         if let endedEpoch { throw endedEpoch }
         isServing = true
         claim = state.claims.offset(ofClaimOf: silo) ?? -1
@@ -221,7 +221,7 @@ package struct Partition: Sendable {
     }
 
     /// Handles the end of the producer's epoch, after which the silo no longer owns the partition.
-    package mutating func endEpoch(_ error: EventLogError) -> PendingReplies {
+    package mutating func endEpoch(_ error: KafkaError) -> PendingReplies {
         switch lifecycle.state {
         // A claim in progress will not commit, and a committed claim is no longer valid.
         case .claiming, .restoring, .serving: endedEpoch = error

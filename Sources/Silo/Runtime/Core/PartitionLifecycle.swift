@@ -1,5 +1,5 @@
 package import OrchestraCore
-package import OrchestraEventLog
+package import OrchestraKafka
 
 /// The state machine for a partition's ownership on one silo. The runtime reports events and performs the directives.
 ///
@@ -65,7 +65,7 @@ package struct PartitionLifecycle: Sendable {
         case drained
         case backedOff
         /// The current step failed. The outcome of a commit may be unknown.
-        case failed(EventLogError)
+        case failed(KafkaError)
         /// The changelog and the input topics contradict each other.
         case contradiction(OrchestraError)
     }
@@ -123,7 +123,7 @@ package struct PartitionLifecycle: Sendable {
         }
     }
 
-    private mutating func recover(from error: EventLogError) -> Directive {
+    private mutating func recover(from error: KafkaError) -> Directive {
         switch error.kind {
         case .badConfiguration, .unknownTopic:
             let reason = OrchestraError(

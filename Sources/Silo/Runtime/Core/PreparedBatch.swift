@@ -1,6 +1,6 @@
 package import OrchestraCore
-package import OrchestraEventLog
 import OrchestraGrains
+package import OrchestraKafka
 package import OrchestraRecords
 
 /// A decoded batch that is ready to run. It contains the turn inputs and the work that needs no turn.

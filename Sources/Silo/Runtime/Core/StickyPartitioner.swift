@@ -1,5 +1,5 @@
 import OrchestraCore
-package import OrchestraEventLog
+package import OrchestraKafka
 
 /// Chooses the partitions of records for topics that have their own partition counts. This type performs no I/O.
 ///

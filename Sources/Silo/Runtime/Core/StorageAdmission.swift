@@ -1,6 +1,6 @@
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 
 /// The storage quota decisions for one batch. This type performs no I/O.
 ///

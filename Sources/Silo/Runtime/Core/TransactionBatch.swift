@@ -1,4 +1,4 @@
-package import OrchestraEventLog
+package import OrchestraKafka
 
 /// The records that one transaction writes, and the input offsets that it consumes.
 package struct TransactionBatch: Sendable {

@@ -1,6 +1,6 @@
 package import OrchestraCore
-package import OrchestraEventLog
 package import OrchestraGrains
+package import OrchestraKafka
 package import OrchestraRecords
 
 /// A record, call or reminder that triggers a turn.

@@ -1,6 +1,6 @@
 package import OrchestraCore
-package import OrchestraEventLog
 import OrchestraGrains
+package import OrchestraKafka
 
 /// The state of a cluster's topics in Kafka. Offsets and policies that could not be read are absent.
 package struct TopicSnapshot: Sendable {

@@ -1,8 +1,8 @@
 import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 
 /// The operations of the `recover` command. They need a writable monitor.
 extension IntegrityMonitor {

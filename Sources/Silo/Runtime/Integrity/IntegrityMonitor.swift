@@ -2,8 +2,8 @@ package import Logging
 import OrchestraAvro
 package import OrchestraAvroRegistry
 import OrchestraCore
-package import OrchestraEventLog
 import OrchestraGrains
+package import OrchestraKafka
 import Synchronization
 
 /// Checks Kafka and the schema registry against the ``ClusterManifest``.
@@ -46,11 +46,11 @@ package final class IntegrityMonitor: Sendable {
     ///   - inputs: The topics that grains consume. By default they are read from the manifest.
     ///   - isWritable: Whether the monitor may change the manifest.
     ///   - logger: The logger that reports damage.
-    /// - Throws: ``EventLogError`` with `badConfiguration` if the Kafka configuration is invalid.
+    /// - Throws: ``KafkaError`` with `badConfiguration` if the Kafka configuration is invalid.
     package init(
         _ kafka: KafkaConfiguration, registry: SchemaRegistryClient, inputs: [String]? = nil, isWritable: Bool = false,
         logger: Logger
-    ) throws(EventLogError) {
+    ) throws(KafkaError) {
         store = try ManifestStore(kafka, isWritable: isWritable, logger: logger)
         self.registry = registry
         names = kafka.names
@@ -151,7 +151,7 @@ package final class IntegrityMonitor: Sendable {
                     try await afterCheck(manifest, snapshot)
                 } catch {
                     // The Kafka clients already log outages.
-                    let isForbidden = (error as? EventLogError)?.isForbidden ?? false
+                    let isForbidden = (error as? KafkaError)?.isForbidden ?? false
                     logger.log(
                         level: isForbidden ? .warning : .debug, "The topics could not be checked",
                         metadata: ["error": "\(error)"])
@@ -260,11 +260,11 @@ package final class IntegrityMonitor: Sendable {
     /// Checks one partition before it is served, because the periodic check may be seconds old.
     ///
     /// - Returns: The manifest that the partition was checked against.
-    /// - Throws: ``EventLogError`` with `retriable` if there is damage. The periodic check then suspends the
+    /// - Throws: ``KafkaError`` with `retriable` if there is damage. The periodic check then suspends the
     ///   partitions.
-    func verify(partition: Int32, using log: KafkaSiloLog) async throws(EventLogError) -> ClusterManifest {
+    func verify(partition: Int32, using log: KafkaSiloLog) async throws(KafkaError) -> ClusterManifest {
         guard let manifest = status.manifest, !status.needsRestart else {
-            throw EventLogError(kind: .retriable, name: "_STATE", message: "The silo is about to restart.")
+            throw KafkaError(kind: .retriable, name: "_STATE", message: "The silo is about to restart.")
         }
         let changelog = TopicPartition(topic: Topics.state, partition: partition)
         var snapshot = TopicSnapshot()
@@ -276,6 +276,6 @@ package final class IntegrityMonitor: Sendable {
         guard let error = Damage.error(manifest.damage(in: snapshot, inputs: inputs(of: manifest)), names) else {
             return manifest
         }
-        throw EventLogError(kind: .retriable, name: "_STATE", message: error.message, nextStep: error.nextStep)
+        throw KafkaError(kind: .retriable, name: "_STATE", message: error.message, nextStep: error.nextStep)
     }
 }

@@ -1,7 +1,7 @@
 import Logging
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 
 /// Reads and writes the ``ClusterManifest``, and takes snapshots of the topics that it describes.
 ///
@@ -20,7 +20,7 @@ actor ManifestStore {
     /// The contents of the topic, as far as it has been read.
     private(set) var stored = ClusterManifest()
 
-    init(_ kafka: KafkaConfiguration, isWritable: Bool, logger: Logger) throws(EventLogError) {
+    init(_ kafka: KafkaConfiguration, isWritable: Bool, logger: Logger) throws(KafkaError) {
         var kafka = kafka
         kafka.clientID += ".manifest"
         kafka.properties["message.timeout.ms"] = "\(ManifestStore.timeout.wholeMilliseconds)"
@@ -72,7 +72,7 @@ actor ManifestStore {
             group.addTask {
                 // This is the read's timeout. The consumer itself would wait forever.
                 try await Task.sleep(for: .seconds(10))
-                throw EventLogError(
+                throw KafkaError(
                     kind: .timedOut, name: "_TIMED_OUT", message: "Reading \(Topics.manifest) timed out.")
             }
             defer { group.cancelAll() }
@@ -108,13 +108,13 @@ actor ManifestStore {
     /// Describes the changelog and the input topics.
     ///
     /// Offsets are left out while a partition has no leader. Policies are left out if this user may not read them.
-    func snapshot(for manifest: ClusterManifest, inputs: [String]) async throws(EventLogError) -> TopicSnapshot {
+    func snapshot(for manifest: ClusterManifest, inputs: [String]) async throws(KafkaError) -> TopicSnapshot {
         var snapshot = TopicSnapshot()
         let names = [Topics.state, Topics.manifest, Topics.agentTasks] + inputs
         let topics = try await admin.describe(names, timeout: Self.timeout)
         snapshot.topics = topics
         for topic in [Topics.state, Topics.manifest] where topics[topic] != nil {
-            do throws(EventLogError) {
+            do throws(KafkaError) {
                 let settings = try await admin.configuration(of: topic, ["cleanup.policy"], timeout: Self.timeout)
                 snapshot.policies[topic] = settings["cleanup.policy"]
             } catch {

@@ -1,7 +1,7 @@
 import Logging
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 import OrchestraRecords
 
 /// Decodes the inputs of a batch, runs its turns, and encodes their output. It does not touch the partition, so it can

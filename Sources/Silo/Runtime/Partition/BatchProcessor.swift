@@ -2,8 +2,8 @@ import Logging
 import Metrics
 import OrchestraAvro
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 import OrchestraRecords
 
 /// Processes a partition's batches: it prepares the inputs, runs the turns, commits, and publishes the results. It also
@@ -39,12 +39,12 @@ final class BatchProcessor: PartitionComponent {
     /// Runs a batch and commits it.
     ///
     /// - Returns: An error if the partition can no longer be served, or `nil`.
-    func run(_ batch: Batch, _ producer: any TransactionSink) async -> EventLogError? {
+    func run(_ batch: Batch, _ producer: any TransactionSink) async -> KafkaError? {
         guard batch.isSuspect else { return await runNow(batch, producer) }
         // The process runs one suspect input at a time, so that a crash can be attributed to it.
         return await context.suspectGate.enter {
             var batch = batch
-            do throws(EventLogError) {
+            do throws(KafkaError) {
                 try await recordSuspect(&batch, producer)
             } catch {
                 return handle(error, of: batch)
@@ -53,7 +53,7 @@ final class BatchProcessor: PartitionComponent {
         }
     }
 
-    private func runNow(_ batch: Batch, _ producer: any TransactionSink) async -> EventLogError? {
+    private func runNow(_ batch: Batch, _ producer: any TransactionSink) async -> KafkaError? {
         if batch.isWithoutInput, !batch.commitsPositions {
             // Positions that only moved past control markers are not worth a transaction yet.
             partition.publishPositions(of: batch, at: context.clocks.monotonic()).send()
@@ -88,7 +88,7 @@ final class BatchProcessor: PartitionComponent {
     ///
     /// If the input crashes this process, the next owner finds the record and eventually treats the input as a poison
     /// message. Otherwise the input would crash one silo after another forever.
-    private func recordSuspect(_ batch: inout Batch, _ producer: any TransactionSink) async throws(EventLogError) {
+    private func recordSuspect(_ batch: inout Batch, _ producer: any TransactionSink) async throws(KafkaError) {
         guard let name = batch.inputName else { return }
         let suspect = SuspectInput(
             input: name, crashCount: 0, silo: context.origin.nodeID, generation: context.generation)
@@ -113,12 +113,12 @@ final class BatchProcessor: PartitionComponent {
     /// Commits and publishes a batch's output. `epoch` is the lease's epoch at the time when the turns started.
     private func commit(
         _ output: BatchOutput, _ batch: Batch, _ producer: any TransactionSink, epoch: Int
-    ) async -> EventLogError? {
+    ) async -> KafkaError? {
         let checkpoint = storage.pendingCheckpoint
         if let transaction = output.transaction {
             let start = context.clocks.monotonic()
             partition.committing = output.changed
-            do throws(EventLogError) {
+            do throws(KafkaError) {
                 try await producer.commit(transaction)
             } catch {
                 return handle(error, of: batch)
@@ -136,10 +136,10 @@ final class BatchProcessor: PartitionComponent {
             // These replies come from memory without a commit, so they need the lease, as queries do.
             let deadline = context.clocks.monotonic() + ServingLease.duration
             guard await context.lease.waitUntilHeld(deadline: deadline) else {
-                return EventLogError(kind: .timedOut, name: "_TIMED_OUT", message: "Kafka is not accepting heartbeats.")
+                return KafkaError(kind: .timedOut, name: "_TIMED_OUT", message: "Kafka is not accepting heartbeats.")
             }
             guard hasLease(in: epoch) else {
-                return EventLogError(
+                return KafkaError(
                     kind: .fenced, name: "_FENCED", message: "The turns used the state of an earlier epoch.",
                     isAlreadyLogged: true)
             }
@@ -204,7 +204,7 @@ final class BatchProcessor: PartitionComponent {
     /// Handles the failure of a batch's transaction.
     ///
     /// - Returns: An error if the partition can no longer be served, or `nil`.
-    private func handle(_ error: EventLogError, of batch: Batch) -> EventLogError? {
+    private func handle(_ error: KafkaError, of batch: Batch) -> KafkaError? {
         context.metrics.aborts.increment()
         switch CommitFailure(error) {
         case .ownershipInDoubt: break

@@ -1,7 +1,7 @@
 import Logging
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 
 /// Reads a partition's changelog to its end, and keeps following it while the partition is assigned to another silo.
 final class ChangelogFollower: PartitionComponent {
@@ -68,7 +68,7 @@ final class ChangelogFollower: PartitionComponent {
             group.addTask { [runtime] in
                 do {
                     try await runtime.readPage(of: changelog)
-                } catch let error as EventLogError where error.kind == .closed && Task.isCancelled {
+                } catch let error as KafkaError where error.kind == .closed && Task.isCancelled {
                     // The read was cancelled before it fetched any records.
                 }
             }
@@ -132,7 +132,7 @@ final class ChangelogFollower: PartitionComponent {
         }
     }
 
-    private func fetchEnd() async throws(EventLogError) -> Int64 {
+    private func fetchEnd() async throws(KafkaError) -> Int64 {
         let askedAt = context.clocks.monotonic()
         let end = try await context.log.watermarks(of: place(in: Topics.state)).high
         let now = context.clocks.monotonic()
@@ -140,11 +140,11 @@ final class ChangelogFollower: PartitionComponent {
         return end
     }
 
-    private func checkWindow() throws(EventLogError) {
+    private func checkWindow() throws(KafkaError) {
         let now = context.clocks.monotonic()
         guard partition.reading?.isOver(at: now) ?? false else { return }
         storage.discard(because: "Deletions may have been compacted away before they were read.")
-        throw EventLogError(
+        throw KafkaError(
             kind: .timedOut, name: "_TIMED_OUT",
             message: "Reading the changelog to its end took so long that deletions may have been compacted away.",
             nextStep: "If the machine was asleep, no action is needed, because the changelog is read again. "

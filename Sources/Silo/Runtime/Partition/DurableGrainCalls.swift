@@ -1,8 +1,8 @@
 import Logging
 import Metrics
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 import OrchestraRecords
 
 /// Handles calls to the durable grains of a partition.

@@ -1,7 +1,7 @@
 import Logging
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 
 /// The state that the components of one ``PartitionRuntime`` share.
 ///
@@ -91,7 +91,7 @@ extension PartitionComponent {
     func failure(of what: String, _ error: any Error) -> PartitionLifecycle.Event {
         switch error {
         case let error as OrchestraError where error.code != .unavailable: return .contradiction(error)
-        case let error as EventLogError:
+        case let error as KafkaError:
             if !isStopping { logger.log(level: error.level(.warning), "\(what)", metadata: ["error": "\(error)"]) }
             return .failed(error)
         default: return .failed(.closed("\(what): \(error)"))

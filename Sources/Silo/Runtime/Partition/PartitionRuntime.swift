@@ -1,8 +1,8 @@
 import Logging
 import Metrics
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 import OrchestraRecords
 
 /// Runs one partition on one silo.
@@ -152,7 +152,7 @@ actor PartitionRuntime: SiloActor {
     func withdraw() { partition.withdraw().send() }
 
     /// Stops serving because the producer's epoch has ended. The silo no longer owns the partition.
-    func endEpoch(_ error: EventLogError) {
+    func endEpoch(_ error: KafkaError) {
         partition.endEpoch(error).send()
         host.work.notify()
     }
@@ -220,7 +220,7 @@ actor PartitionRuntime: SiloActor {
 
     private func serve(_ producer: any TransactionSink) async -> PartitionLifecycle.Event {
         let inputs: any RecordSource
-        do throws(EventLogError) {
+        do throws(KafkaError) {
             let topics = Set(context.catalog.inputTopics)
             let starts = partition.processedOffsets.filter { topics.contains($0.key) }.map {
                 (batches.place(in: $0.key), $0.value)
@@ -229,7 +229,7 @@ actor PartitionRuntime: SiloActor {
         } catch {
             return .failed(error)
         }
-        do throws(EventLogError) {
+        do throws(KafkaError) {
             let silo = context.origin.nodeID
             try partition.beginService(as: silo).send()
         } catch {
@@ -391,8 +391,8 @@ struct SiloUsage: Sendable {
     var servedPartitions = 0
 }
 
-extension EventLogError {
-    static func closed(_ message: String) -> EventLogError {
-        EventLogError(kind: .closed, name: "_DESTROY", message: message)
+extension KafkaError {
+    static func closed(_ message: String) -> KafkaError {
+        KafkaError(kind: .closed, name: "_DESTROY", message: message)
     }
 }

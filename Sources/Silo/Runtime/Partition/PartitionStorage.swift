@@ -1,8 +1,8 @@
 import Logging
 import Metrics
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 import OrchestraStateStore
 
 /// Keeps a partition's local store up to date, and moves grains between that store and memory.
@@ -156,8 +156,8 @@ final class PartitionStorage: PartitionComponent {
     ///
     /// - Returns: The error with which the partition restarts.
     @discardableResult
-    func discard(because reason: String) -> EventLogError {
-        let error = EventLogError(kind: .retriable, name: "_STATE", message: "The local store is unusable: \(reason)")
+    func discard(because reason: String) -> KafkaError {
+        let error = KafkaError(kind: .retriable, name: "_STATE", message: "The local store is unusable: \(reason)")
         guard checkpoint != nil, damage == nil else { return error }
         damage = reason
         logger.warning(PartitionStorage.rebuilding, metadata: ["reason": "\(reason)"])
@@ -168,13 +168,13 @@ final class PartitionStorage: PartitionComponent {
 
     private func use<Value: Sendable>(
         _ operation: @escaping @Sendable (StateStore) throws(StoreError) -> Value
-    ) async throws(EventLogError) -> Value {
+    ) async throws(KafkaError) -> Value {
         if let damage { throw discard(because: damage) }
         do {
             return try await store.use(operation)
         } catch {
             guard error.kind != .corrupt else { throw discard(because: error.description) }
-            throw EventLogError(
+            throw KafkaError(
                 kind: .retriable, name: "_FS", message: "The local store failed: \(error)",
                 nextStep: "Check the free space and the permissions of data.dir.")
         }
@@ -183,7 +183,7 @@ final class PartitionStorage: PartitionComponent {
     // MARK: Writing
 
     /// Adds a page that has been read from the changelog and applied. It waits while the store is far behind.
-    func didRead(_ page: ChangelogPage) async throws(EventLogError) {
+    func didRead(_ page: ChangelogPage) async throws(KafkaError) {
         guard let old = checkpoint, let reading = partition.reading else { return }
         if let damage { throw discard(because: damage) }
         checkpoint = Checkpoint(
@@ -253,11 +253,11 @@ final class PartitionStorage: PartitionComponent {
         }
     }
 
-    private func flush() async throws(EventLogError) {
-        let failure: EventLogError? = await gate.enter {
+    private func flush() async throws(KafkaError) {
+        let failure: KafkaError? = await gate.enter {
             guard let checkpoint else { return nil }
             let (changes, bytes, isStandby) = (unwritten, unwrittenBytes, partition.reading != nil)
-            do throws(EventLogError) {
+            do throws(KafkaError) {
                 let growth = try await use { store throws(StoreError) in
                     guard !changes.isEmpty || store.checkpoint != checkpoint else { return StoredTotals() }
                     let (grains, own) = changes.coalesced()
@@ -278,7 +278,7 @@ final class PartitionStorage: PartitionComponent {
 
     /// Empties the write-ahead log periodically, because it has copies of deleted data. This also happens in an idle
     /// partition, which writes regularly to renew its checkpoint.
-    private func truncateLogIfDue() async throws(EventLogError) {
+    private func truncateLogIfDue() async throws(KafkaError) {
         let now = context.clocks.monotonic()
         guard checkpoint != nil, logTruncatedAt.map({ now - $0 > context.tombstoneRetention / 8 }) ?? true else {
             return
@@ -304,7 +304,7 @@ final class PartitionStorage: PartitionComponent {
     // MARK: Serving
 
     /// Prepares a partition whose changelog has been read to its end for loading grains.
-    func finishRestore() async throws(EventLogError) {
+    func finishRestore() async throws(KafkaError) {
         guard let checkpoint else { return }
         guard partition.state.sequence >= checkpoint.requiredSequence else {
             throw discard(because: "It has commits that the changelog has lost.")
@@ -322,8 +322,8 @@ final class PartitionStorage: PartitionComponent {
 
     /// Makes grains resident. They stay resident until the caller next suspends, or until its batch has ended.
     ///
-    /// - Throws: ``EventLogError`` if the store fails or the partition's owner has changed.
-    func load(_ grains: some Collection<GrainID>) async throws(EventLogError) {
+    /// - Throws: ``KafkaError`` if the store fails or the partition's owner has changed.
+    func load(_ grains: some Collection<GrainID>) async throws(KafkaError) {
         let (grains, claim) = (Array(grains), partition.claim)
         for grain in grains { loading[grain, default: 0] += 1 }
         defer {
@@ -357,7 +357,7 @@ final class PartitionStorage: PartitionComponent {
     }
 
     /// Evicts grains if the cache is full, and loads those whose reminders are due. Call it before each batch.
-    func prepareBatch() async throws(EventLogError) {
+    func prepareBatch() async throws(KafkaError) {
         guard checkpoint != nil, partition.isServing, !partition.isDraining, partition.pending.isEmpty else { return }
         let time = partition.state.time(at: now)
         if exchange(&mayEvict, with: false), partition.state.residentBytes > budget {

@@ -3,7 +3,7 @@ import Logging
 import Metrics
 import OrchestraAvro
 import OrchestraCore
-import OrchestraEventLog
+import OrchestraKafka
 import OrchestraRecords
 import Synchronization
 
@@ -126,7 +126,7 @@ final class PartitionTakeover: PartitionComponent {
     /// to overwrite that claim. The other process was able to write claims until this producer epoch started, so this
     /// method first reads the changelog again.
     private func outlastOtherProcess() async throws {
-        guard let changelog else { throw EventLogError.closed("The changelog is closed.") }
+        guard let changelog else { throw KafkaError.closed("The changelog is closed.") }
         try await follower.readToEnd(changelog)
         try checkForSuccessor()
         guard let claim = claims.claim(of: context.origin.nodeID) else { return }
@@ -145,7 +145,7 @@ final class PartitionTakeover: PartitionComponent {
             encodedClaim = try context.origin.codec.encode(claim)
             try await commitOwnClaim(producer)
             return .claimed
-        } catch let error as EventLogError {
+        } catch let error as KafkaError {
             logger.log(
                 level: error.level(.warning), "Could not commit the claim", metadata: ["error": "\(error)"])
             return .failed(error)
@@ -155,12 +155,12 @@ final class PartitionTakeover: PartitionComponent {
         }
     }
 
-    private func commitOwnClaim(_ producer: any TransactionSink) async throws(EventLogError) {
+    private func commitOwnClaim(_ producer: any TransactionSink) async throws(KafkaError) {
         try await commitClaims([context.origin.nodeID: encodedClaim], producer)
     }
 
     /// Commits encoded claims by silo name. A `nil` value deletes the silo's claim.
-    private func commitClaims(_ claims: [String: Bytes?], _ producer: any TransactionSink) async throws(EventLogError) {
+    private func commitClaims(_ claims: [String: Bytes?], _ producer: any TransactionSink) async throws(KafkaError) {
         let records = claims.sorted { $0.key < $1.key }.map { silo, value in
             context.origin.stateRecord(.claim(silo: silo), value)
         }
@@ -170,7 +170,7 @@ final class PartitionTakeover: PartitionComponent {
     /// Deletes the claim of this silo, so that its successor need not fence it.
     func deleteClaim() async {
         guard hasClaimed, let producer else { return }
-        do throws(EventLogError) {
+        do throws(KafkaError) {
             try await commitClaims([context.origin.nodeID: nil], producer)
         } catch {
             logger.debug("Could not delete the claim", metadata: ["error": "\(error)"])
@@ -234,7 +234,7 @@ final class PartitionTakeover: PartitionComponent {
     private func settleClaims(_ producer: any TransactionSink) async throws {
         let claims = claims
         guard claims.claim(of: context.origin.nodeID)?.generation == context.generation else {
-            throw EventLogError(
+            throw KafkaError(
                 kind: .fenced, name: "_FENCED", message: "Another silo deleted the claim on partition \(number).")
         }
         let deleted = claims.revokedSilos

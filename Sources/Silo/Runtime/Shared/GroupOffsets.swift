@@ -1,5 +1,5 @@
 import Logging
-import OrchestraEventLog
+import OrchestraKafka
 
 /// Periodically commits the partitions' input offsets to the silos' consumer group.
 ///
@@ -8,7 +8,7 @@ import OrchestraEventLog
 /// for them.
 actor GroupOffsets: SiloActor {
     /// Commits offsets for the group.
-    typealias Commit = @Sendable ([TopicPartition: Int64]) async throws(EventLogError) -> Void
+    typealias Commit = @Sendable ([TopicPartition: Int64]) async throws(KafkaError) -> Void
 
     let executor: any SerialExecutor
     private let interval: Duration
@@ -49,7 +49,7 @@ actor GroupOffsets: SiloActor {
     func report() async {
         let offsets = exchange(&unreported, with: [:])
         guard !offsets.isEmpty else { return }
-        do throws(EventLogError) {
+        do throws(KafkaError) {
             try await commit(offsets)
             isFailing = false
         } catch {

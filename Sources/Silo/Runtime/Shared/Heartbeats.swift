@@ -1,8 +1,8 @@
 import Logging
 import OrchestraAvro
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 import OrchestraRecords
 
 /// Writes this silo's heartbeats to Kafka and reads those of all silos. See ``SiloLiveness``.
@@ -16,7 +16,7 @@ actor Heartbeats: SiloActor {
     private let headers: [RecordHeader]
     private let interval: Duration
     private let sink: any TransactionSink
-    private let open: @Sendable () async throws(EventLogError) -> any RecordSource
+    private let open: @Sendable () async throws(KafkaError) -> any RecordSource
     private let codec: any RecordCoding
     private let lease: ServingLease
     private let clocks: Clocks
@@ -49,7 +49,7 @@ actor Heartbeats: SiloActor {
     ///   - livenessDidChange: Called when ``liveness`` has changed.
     init(
         _ configuration: SiloConfiguration, sink: any TransactionSink,
-        open: @escaping @Sendable () async throws(EventLogError) -> any RecordSource, codec: any RecordCoding,
+        open: @escaping @Sendable () async throws(KafkaError) -> any RecordSource, codec: any RecordCoding,
         lease: ServingLease, logger: Logger, superseded: @escaping @Sendable () -> Void = {},
         livenessDidChange: @escaping @Sendable () -> Void = {}
     ) {
@@ -103,7 +103,7 @@ actor Heartbeats: SiloActor {
     private func send() async {
         var isJoined = false
         while !Task.isCancelled, !isSuperseded {
-            do throws(EventLogError) {
+            do throws(KafkaError) {
                 if !isJoined {
                     try await sink.initialize(timeout: .seconds(10))
                     isJoined = true
@@ -124,7 +124,7 @@ actor Heartbeats: SiloActor {
         }
     }
 
-    private func beat() async throws(EventLogError) {
+    private func beat() async throws(KafkaError) {
         let sentAt = clocks.monotonic()
         sequence += 1
         inFlight.append((sequence, sentAt))
@@ -133,7 +133,7 @@ actor Heartbeats: SiloActor {
         do {
             value = try codec.encode(SiloHeartbeat(silo: silo, generation: generation, sequence: sequence))
         } catch {
-            throw EventLogError(
+            throw KafkaError(
                 kind: .badConfiguration, name: "_BAD_MSG", message: "A heartbeat cannot be encoded: \(error)")
         }
         let record = ProducerRecord(
@@ -163,7 +163,7 @@ actor Heartbeats: SiloActor {
             } catch {
                 guard !Task.isCancelled else { return }
                 logger.log(
-                    level: (error as? EventLogError)?.level(.warning) ?? .warning,
+                    level: (error as? KafkaError)?.level(.warning) ?? .warning,
                     "Could not read the heartbeats of the silos", metadata: ["error": "\(error)"])
                 // The sleep is cancelled only when the silo stops.
                 try? await clocks.sleep(backoff.next())

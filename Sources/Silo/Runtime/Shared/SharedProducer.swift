@@ -1,7 +1,7 @@
 package import Logging
 import Metrics
 import OrchestraCore
-package import OrchestraEventLog
+package import OrchestraKafka
 
 /// The shared transactional producer, which commits the ready batches of all of a silo's partitions in one Kafka
 /// transaction.
@@ -26,7 +26,7 @@ package actor SharedProducer: SiloActor {
         /// There is no producer. The next phase is `opening` or `ended`.
         case closed
         /// One caller is initializing a producer while the others wait. The next phase is `open`, `closed` or `ended`.
-        case opening([OneShot<Result<Int, EventLogError>>])
+        case opening([OneShot<Result<Int, KafkaError>>])
         /// The producer can commit. The next phase is `closed` or `ended`.
         case open(any TransactionSink, since: ContinuousClock.Instant)
         /// The final phase.
@@ -37,11 +37,11 @@ package actor SharedProducer: SiloActor {
         /// The sink that submitted the batch, if it announced the batch beforehand.
         var sink: ObjectIdentifier?
         var batch: TransactionBatch
-        var outcome: OneShot<Result<Void, EventLogError>>
+        var outcome: OneShot<Result<Void, KafkaError>>
     }
 
     package let executor: any SerialExecutor
-    private let makeProducer: @Sendable () async throws(EventLogError) -> any TransactionSink
+    private let makeProducer: @Sendable () async throws(KafkaError) -> any TransactionSink
     private let clocks: Clocks
     private let linger: Duration
     private let logger: Logger
@@ -57,8 +57,8 @@ package actor SharedProducer: SiloActor {
     /// The partitions that are expected to submit a batch, with the time at which each started preparing it.
     private var busy: [ObjectIdentifier: ContinuousClock.Instant] = [:]
     private var spread: StickyPartitioner?
-    private var onEnd: @Sendable (EventLogError) -> Void = { _ in }
-    private var onForbidden: @Sendable (EventLogError) -> Void = { _ in }
+    private var onEnd: @Sendable (KafkaError) -> Void = { _ in }
+    private var onForbidden: @Sendable (KafkaError) -> Void = { _ in }
 
     /// Creates the shared producer.
     ///
@@ -72,7 +72,7 @@ package actor SharedProducer: SiloActor {
         logger: Logger, on executor: any SerialExecutor, clocks: Clocks = .system, linger: Duration = .zero,
         spread: StickyPartitioner? = nil,
         didCommit: @escaping @Sendable (TransactionBatch) -> Void = { _ in },
-        makeProducer: @escaping @Sendable () async throws(EventLogError) -> any TransactionSink
+        makeProducer: @escaping @Sendable () async throws(KafkaError) -> any TransactionSink
     ) {
         self.executor = executor
         self.clocks = clocks
@@ -96,7 +96,7 @@ package actor SharedProducer: SiloActor {
     var epochAge: Duration { if case .open(_, let start) = phase { clocks.monotonic() - start } else { .zero } }
 
     /// Sets the handler that is called when an epoch ends early. The silo then no longer owns its partitions.
-    package func onEndOfEpoch(_ body: @escaping @Sendable (EventLogError) -> Void) {
+    package func onEndOfEpoch(_ body: @escaping @Sendable (KafkaError) -> Void) {
         onEnd = body
     }
 
@@ -104,7 +104,7 @@ package actor SharedProducer: SiloActor {
     ///
     /// No epoch can start in that case. The handler reports the error, so callers that wait for an epoch need not log
     /// it.
-    package func onForbidden(_ body: @escaping @Sendable (EventLogError) -> Void) {
+    package func onForbidden(_ body: @escaping @Sendable (KafkaError) -> Void) {
         onForbidden = body
     }
 
@@ -180,20 +180,20 @@ package actor SharedProducer: SiloActor {
     /// Prevents new epochs, including one that is being initialized, because a newer process with the same name exists.
     func supersede() { isSuperseded = true }
 
-    private func checkForSuccessor() throws(EventLogError) {
+    private func checkForSuccessor() throws(KafkaError) {
         guard isSuperseded else { return }
-        throw EventLogError(kind: .fenced, name: "_FENCED", message: "Another process runs under this silo's name.")
+        throw KafkaError(kind: .fenced, name: "_FENCED", message: "Another process runs under this silo's name.")
     }
 
     /// Joins the current epoch, or starts the next one.
     ///
     /// - Returns: The number of the epoch.
-    fileprivate func join(timeout: Duration) async throws(EventLogError) -> Int {
+    fileprivate func join(timeout: Duration) async throws(KafkaError) -> Int {
         switch phase {
         case .open: return epoch
         case .ended: throw .closed("The silo is stopping.")
         case .opening(let waiters):
-            let waiter = OneShot<Result<Int, EventLogError>>()
+            let waiter = OneShot<Result<Int, KafkaError>>()
             phase = .opening(waiters + [waiter])
             return try await waiter.value(ifCancelled: .failure(.closed("The task was cancelled."))).get()
         case .closed:
@@ -202,10 +202,10 @@ package actor SharedProducer: SiloActor {
         }
     }
 
-    private func open(_ timeout: Duration) async -> Result<Int, EventLogError> {
+    private func open(_ timeout: Duration) async -> Result<Int, KafkaError> {
         var made: (any TransactionSink)?
-        let outcome: Result<any TransactionSink, EventLogError>
-        do throws(EventLogError) {
+        let outcome: Result<any TransactionSink, KafkaError>
+        do throws(KafkaError) {
             try checkForSuccessor()
             let producer = try await makeProducer()
             made = producer
@@ -240,7 +240,7 @@ package actor SharedProducer: SiloActor {
     }
 
     /// Ends the current epoch, because the producer cannot or must not commit any more.
-    private func endEpoch(_ producer: any TransactionSink, _ error: EventLogError) async {
+    private func endEpoch(_ producer: any TransactionSink, _ error: KafkaError) async {
         // Call the handler before the next epoch can start, so that the error is not attributed to the new epoch.
         onEnd(SharedProducer.epochIsOver)
         if case .open = phase { phase = .closed }
@@ -252,18 +252,18 @@ package actor SharedProducer: SiloActor {
         await producer.close()
     }
 
-    private static let epochIsOver = EventLogError(
+    private static let epochIsOver = KafkaError(
         kind: .fenced, name: "_FENCED", message: "The silo's transactional producer has ended. Nothing was committed.",
         isAlreadyLogged: true)
 
     // MARK: Commits
 
     fileprivate func commit(_ batch: TransactionBatch, of sink: ObjectIdentifier, epoch: Int)
-        async throws(EventLogError)
+        async throws(KafkaError)
     {
         let isAnnounced = busy.removeValue(forKey: sink) != nil
         guard case .open = phase, self.epoch == epoch else { throw SharedProducer.epochIsOver }
-        let outcome = OneShot<Result<Void, EventLogError>>()
+        let outcome = OneShot<Result<Void, KafkaError>>()
         queue.append(QueuedCommit(sink: isAnnounced ? sink : nil, batch: batch, outcome: outcome))
         work.notify()
         // Cancellation is ignored, because the transaction may be in progress and its outcome matters.
@@ -289,10 +289,10 @@ package actor SharedProducer: SiloActor {
     }
 
     /// Commits one transaction, and completes its batches if it succeeds.
-    private func attempt(_ commits: [QueuedCommit], _ producer: any TransactionSink) async -> EventLogError? {
+    private func attempt(_ commits: [QueuedCommit], _ producer: any TransactionSink) async -> KafkaError? {
         var transaction = TransactionBatch.merged(commits.map(\.batch))
         spread?.place(&transaction.records, at: clocks.monotonic())
-        do throws(EventLogError) {
+        do throws(KafkaError) {
             try await producer.commit(transaction)
         } catch {
             return error
@@ -317,7 +317,7 @@ private actor PartitionSink: TransactionSink, SiloActor {
 
     init(sharedProducer: SharedProducer) { (self.sharedProducer, executor) = (sharedProducer, sharedProducer.executor) }
 
-    func initialize(timeout: Duration) async throws(EventLogError) {
+    func initialize(timeout: Duration) async throws(KafkaError) {
         epoch = try await sharedProducer.join(timeout: timeout)
     }
 
@@ -325,9 +325,9 @@ private actor PartitionSink: TransactionSink, SiloActor {
         sharedProducer.assumeIsolated { $0.announce(ObjectIdentifier(self), isBusy: isBusy) }
     }
 
-    func commit(_ batch: TransactionBatch) async throws(EventLogError) {
+    func commit(_ batch: TransactionBatch) async throws(KafkaError) {
         guard let epoch else {
-            throw EventLogError(kind: .retriable, name: "_STATE", message: "The partition has not joined the producer.")
+            throw KafkaError(kind: .retriable, name: "_STATE", message: "The partition has not joined the producer.")
         }
         try await sharedProducer.commit(batch, of: ObjectIdentifier(self), epoch: epoch)
     }

@@ -1,5 +1,5 @@
 package import OrchestraCore
-package import OrchestraEventLog
+package import OrchestraKafka
 
 /// Lets tests in virtual time detect that the silo is idle and find its next reminder.
 extension Silo {

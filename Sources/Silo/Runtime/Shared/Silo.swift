@@ -2,8 +2,8 @@ package import Logging
 package import OrchestraAvro
 package import OrchestraAvroRegistry
 package import OrchestraCore
-import OrchestraEventLog
 package import OrchestraGrains
+import OrchestraKafka
 import OrchestraPlacement
 import OrchestraRecords
 import ServiceLifecycle
@@ -176,7 +176,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
                 guard !Task.isCancelled else { return false }
                 guard Silo.isTransient(error) else { throw error }
                 logger.log(
-                    level: (error as? EventLogError)?.level(.warning) ?? .warning,
+                    level: (error as? KafkaError)?.level(.warning) ?? .warning,
                     "Waiting for the broker and the registry", metadata: ["error": "\(error)"])
                 // The sleep is cancelled only when the silo stops.
                 try? await configuration.clocks.sleep(backoff.next())
@@ -188,7 +188,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
     private static func isTransient(_ error: any Error) -> Bool {
         switch error {
         // A broker may not know yet about a topic that another broker has just created.
-        case let error as EventLogError: [.retriable, .timedOut, .unknownTopic].contains(error.kind)
+        case let error as KafkaError: [.retriable, .timedOut, .unknownTopic].contains(error.kind)
         case let error as OrchestraError: error.code == .unavailable
         default: false
         }
@@ -263,8 +263,8 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
             logger: logger, on: executor, clocks: configuration.clocks, linger: configuration.commitLinger,
             spread: spread,
             didCommit: { batch in groupOffsets.assumeIsolated { $0.note(batch.offsets) } },
-            makeProducer: { [executor] () async throws(EventLogError) in
-                try await executor.offload { () throws(EventLogError) in try log.makeProducer(id) }
+            makeProducer: { [executor] () async throws(KafkaError) in
+                try await executor.offload { () throws(KafkaError) in try log.makeProducer(id) }
             })
     }
 
@@ -279,7 +279,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
                 self?.assumeIsolated { $0.partitions }?.assumeIsolated { $0.peerStatus(of: other) } ?? .present
             },
             view: { [weak self] in self?.assumeIsolated { $0.view } ?? nil },
-            makeProducer: { id throws(EventLogError) in try log.makeProducer(id) })
+            makeProducer: { id throws(KafkaError) in try log.makeProducer(id) })
         var context = PartitionContext(
             catalog: catalog,
             origin: BatchOrigin(
@@ -342,7 +342,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
         _ log: any SiloLog, until shutdown: @escaping @Sendable () async throws -> Void
     ) async throws {
         let groupOffsets = GroupOffsets(clocks: configuration.clocks, logger: logger, on: executor) {
-            offsets throws(EventLogError) in try await log.commitOffsets(offsets)
+            offsets throws(KafkaError) in try await log.commitOffsets(offsets)
         }
         let sharedProducer = makeSharedProducer(log, groupOffsets)
         let time = TimeKeeper(tick: configuration.tick, clocks: configuration.clocks, on: executor)
@@ -351,7 +351,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
         announced.newestDataVersion = newestDataVersion
         let heartbeats = Heartbeats(
             announced, sink: sharedProducer.makeSink(),
-            open: { () async throws(EventLogError) in try await log.openHeartbeats() }, codec: codec, lease: lease,
+            open: { () async throws(KafkaError) in try await log.openHeartbeats() }, codec: codec, lease: lease,
             logger: logger, superseded: { sharedProducer.assumeIsolated { $0.supersede() } },
             livenessDidChange: { time.assumeIsolated { $0.requestReconcile() } })
         let partitions = makePartitions(log, sharedProducer, heartbeats, lease, time)
@@ -359,7 +359,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
             lease.assumeIsolated { $0.revoke() }
             partitions.assumeIsolated { $0.endEpoch(error) }
         }
-        let authorizationError = OneShot<EventLogError>()
+        let authorizationError = OneShot<KafkaError>()
         await sharedProducer.onForbidden { error in
             authorizationError.resolve(error)
             partitions.assumeIsolated { $0.close() }

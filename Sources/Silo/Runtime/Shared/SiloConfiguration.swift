@@ -1,6 +1,6 @@
 package import OrchestraCore
-package import OrchestraEventLog
 package import OrchestraGrains
+package import OrchestraKafka
 
 /// The settings with which a silo starts.
 package struct SiloConfiguration: Sendable {

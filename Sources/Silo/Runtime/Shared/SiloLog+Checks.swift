@@ -1,7 +1,7 @@
 import Logging
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 
 /// The checks of existing topics that a silo performs when it starts.
 extension SiloLog {
@@ -12,7 +12,7 @@ extension SiloLog {
         let end = try await watermarks(of: TopicPartition(topic: Topics.silos, partition: 0)).high
         let heartbeats = try await openHeartbeats()
         do {
-            let newest = try await ClusterMark.check(kafka, upTo: end) { () async throws(EventLogError) in
+            let newest = try await ClusterMark.check(kafka, upTo: end) { () async throws(KafkaError) in
                 try await heartbeats.next(maximumRecords: 1_000)
             }
             await heartbeats.close()
@@ -25,7 +25,7 @@ extension SiloLog {
 
     /// Reads the changelog's settings, which can differ from the defaults if the topic was created externally.
     func changelogSettings(logger: Logger) async throws -> [String: String] {
-        do throws(EventLogError) {
+        do throws(KafkaError) {
             return try await configuration(
                 of: Topics.state, [Topics.tombstoneRetentionName, Topics.minimumReplicasName])
         } catch {

@@ -1,11 +1,11 @@
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 
 extension SiloLog {
     /// Creates topics, and explains which permissions are missing if Kafka refuses.
     func createMissing(_ missing: [TopicSpecification], names: ClusterNames) async throws {
-        do throws(EventLogError) {
+        do throws(KafkaError) {
             try await create(missing)
         } catch {
             guard error.isForbidden else { throw error }

@@ -1,16 +1,16 @@
 import Logging
 import OrchestraCore
-package import OrchestraEventLog
 import OrchestraGrains
+package import OrchestraKafka
 
-/// A transactional producer; see `EventLog.TransactionalProducer` for the meaning of the errors.
+/// A transactional producer; see `Kafka.TransactionalProducer` for the meaning of the errors.
 package protocol TransactionSink: Sendable {
     /// Fences every earlier producer with the same transactional id.
-    func initialize(timeout: Duration) async throws(EventLogError)
+    func initialize(timeout: Duration) async throws(KafkaError)
     /// Announces whether a batch is being prepared, so that a transaction can wait briefly for it. It must be called on
     /// the silo's executor.
     func announce(isBusy: Bool)
-    func commit(_ batch: TransactionBatch) async throws(EventLogError)
+    func commit(_ batch: TransactionBatch) async throws(KafkaError)
     /// Returns the current number of partitions of a topic that the producer can write to, if it is known.
     func refreshPartitionCount(of topic: String) async -> Int32?
     func close() async
@@ -22,12 +22,12 @@ extension TransactionSink {
 }
 
 extension TransactionalProducer: TransactionSink {
-    package func commit(_ batch: TransactionBatch) async throws(EventLogError) { try await commit(batch.records) }
+    package func commit(_ batch: TransactionBatch) async throws(KafkaError) { try await commit(batch.records) }
 }
 
-/// A bounded stream of records and end-of-partition markers. See `EventLog.RecordStream`.
+/// A bounded stream of records and end-of-partition markers. See `Kafka.RecordStream`.
 package protocol RecordSource: Sendable {
-    func next(maximumRecords: Int) async throws(EventLogError) -> [RecordStreamEvent]
+    func next(maximumRecords: Int) async throws(KafkaError) -> [RecordStreamEvent]
     func close() async
 }
 
@@ -39,26 +39,26 @@ extension RecordStream: RecordSource {}
 /// injects aborts, fencing and data loss.
 package protocol SiloLog: Sendable {
     /// Creates the topics that do not exist.
-    func create(_ topics: [TopicSpecification]) async throws(EventLogError)
-    func partitionCounts(of topics: [String]) async throws(EventLogError) -> [String: Int32]
-    func replication() async throws(EventLogError) -> Replication
+    func create(_ topics: [TopicSpecification]) async throws(KafkaError)
+    func partitionCounts(of topics: [String]) async throws(KafkaError) -> [String: Int32]
+    func replication() async throws(KafkaError) -> Replication
     /// Returns the named topic settings, omitting any that the broker does not know.
-    func configuration(of topic: String, _ names: Set<String>) async throws(EventLogError) -> [String: String]
+    func configuration(of topic: String, _ names: Set<String>) async throws(KafkaError) -> [String: String]
     /// Creates a producer. It fences no other producer until it is initialized.
-    func makeProducer(_ transactionalID: String) throws(EventLogError) -> any TransactionSink
+    func makeProducer(_ transactionalID: String) throws(KafkaError) -> any TransactionSink
     /// Reads the heartbeats of all silos from the beginning, including uncommitted records.
     ///
     /// An aborted heartbeat still shows that its silo is alive, and the open transaction of a hanging silo must not
     /// hide other heartbeats.
-    func openHeartbeats() async throws(EventLogError) -> any RecordSource
+    func openHeartbeats() async throws(KafkaError) -> any RecordSource
     /// Commits input offsets to the silos' consumer group.
-    func commitOffsets(_ offsets: [TopicPartition: Int64]) async throws(EventLogError)
+    func commitOffsets(_ offsets: [TopicPartition: Int64]) async throws(KafkaError)
     /// Reads a changelog from an offset, or from its beginning if the offset is 0.
-    func openChangelog(of partition: Int32, at offset: Int64) async throws(EventLogError) -> any RecordSource
+    func openChangelog(of partition: Int32, at offset: Int64) async throws(KafkaError) -> any RecordSource
     /// Reads input topics from the given offsets.
-    func openInputs(at offsets: [TopicPartition: Int64]) async throws(EventLogError) -> any RecordSource
+    func openInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource
     /// Returns the first offset and the end offset of a partition.
-    func watermarks(of place: TopicPartition) async throws(EventLogError) -> (low: Int64, high: Int64)
+    func watermarks(of place: TopicPartition) async throws(KafkaError) -> (low: Int64, high: Int64)
     func close() async
 }
 
@@ -84,51 +84,51 @@ struct KafkaSiloLog: SiloLog {
         groupOffsets = try GroupOffsetWriter(configuration.kafka, groupID: configuration.groupID, logger: logger)
     }
 
-    func create(_ topics: [TopicSpecification]) async throws(EventLogError) {
+    func create(_ topics: [TopicSpecification]) async throws(KafkaError) {
         try await admin.create(topics, timeout: .seconds(30))
     }
 
-    func partitionCounts(of topics: [String]) async throws(EventLogError) -> [String: Int32] {
+    func partitionCounts(of topics: [String]) async throws(KafkaError) -> [String: Int32] {
         try await admin.partitionCounts(of: topics, timeout: .seconds(30))
     }
 
-    func describe(_ topics: [String]) async throws(EventLogError) -> [String: TopicDescription] {
+    func describe(_ topics: [String]) async throws(KafkaError) -> [String: TopicDescription] {
         try await admin.describe(topics, timeout: .seconds(10))
     }
 
-    func replication() async throws(EventLogError) -> Replication {
+    func replication() async throws(KafkaError) -> Replication {
         try await admin.replication(timeout: .seconds(30))
     }
 
-    func configuration(of topic: String, _ names: Set<String>) async throws(EventLogError) -> [String: String] {
+    func configuration(of topic: String, _ names: Set<String>) async throws(KafkaError) -> [String: String] {
         try await admin.configuration(of: topic, names, timeout: .seconds(30))
     }
 
-    func makeProducer(_ transactionalID: String) throws(EventLogError) -> any TransactionSink {
+    func makeProducer(_ transactionalID: String) throws(KafkaError) -> any TransactionSink {
         try TransactionalProducer(
             configuration.kafka, transactionalID: transactionalID,
             transactionTimeout: configuration.transactionTimeout, logger: logger)
     }
 
-    func openHeartbeats() async throws(EventLogError) -> any RecordSource {
+    func openHeartbeats() async throws(KafkaError) -> any RecordSource {
         try await heartbeats.open([TopicPartition(topic: Topics.silos, partition: 0): .beginning])
     }
 
-    func commitOffsets(_ offsets: [TopicPartition: Int64]) async throws(EventLogError) {
+    func commitOffsets(_ offsets: [TopicPartition: Int64]) async throws(KafkaError) {
         try await groupOffsets.commit(offsets, timeout: .seconds(3))
     }
 
-    func openChangelog(of partition: Int32, at offset: Int64) async throws(EventLogError) -> any RecordSource {
+    func openChangelog(of partition: Int32, at offset: Int64) async throws(KafkaError) -> any RecordSource {
         try await changelogs.open([
             TopicPartition(topic: Topics.state, partition: partition): offset == 0 ? .beginning : .offset(offset)
         ])
     }
 
-    func openInputs(at offsets: [TopicPartition: Int64]) async throws(EventLogError) -> any RecordSource {
+    func openInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource {
         try await inputs.open(offsets.mapValues { .offset($0) })
     }
 
-    func watermarks(of place: TopicPartition) async throws(EventLogError) -> (low: Int64, high: Int64) {
+    func watermarks(of place: TopicPartition) async throws(KafkaError) -> (low: Int64, high: Int64) {
         try await admin.watermarks(of: place, timeout: .seconds(10))
     }
 

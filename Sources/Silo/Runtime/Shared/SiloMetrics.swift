@@ -1,7 +1,7 @@
 import Metrics
 import OrchestraCore
 
-/// The metrics of a silo. Input lag is reported by the consumer metrics of `EventLog`.
+/// The metrics of a silo. Input lag is reported by the consumer metrics of `Kafka`.
 struct SiloMetrics: Sendable {
     let turns = Counter(label: "orchestra_silo_turns_total")
     let turnFailures = Counter(label: "orchestra_silo_turn_failures_total")

@@ -1,7 +1,7 @@
 import Logging
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 import OrchestraRecords
 
 /// Revokes partitions from their previous owners. It asks live silos to release them, and fences failed silos.
@@ -23,7 +23,7 @@ actor SiloOwnerFencing: OwnerFencing, SiloActor {
     private let logger: Logger
     private let peerStatus: @Sendable (String) -> PeerStatus
     private let view: @Sendable () -> SiloView?
-    private let makeProducer: @Sendable (String) throws(EventLogError) -> any TransactionSink
+    private let makeProducer: @Sendable (String) throws(KafkaError) -> any TransactionSink
     private var fences: [String: CoalescedRead<Void>] = [:]
 
     /// This node's assessment of another silo.
@@ -50,7 +50,7 @@ actor SiloOwnerFencing: OwnerFencing, SiloActor {
         network: (any SiloNetwork)?,
         logger: Logger,
         peerStatus: @escaping @Sendable (String) -> PeerStatus, view: @escaping @Sendable () -> SiloView?,
-        makeProducer: @escaping @Sendable (String) throws(EventLogError) -> any TransactionSink
+        makeProducer: @escaping @Sendable (String) throws(KafkaError) -> any TransactionSink
     ) {
         executor = configuration.executor
         silo = configuration.nodeID
@@ -76,7 +76,7 @@ actor SiloOwnerFencing: OwnerFencing, SiloActor {
         return max(ServingLease.duration + ServingLease.margin - (await sharedProducer.epochAge), .zero)
     }
 
-    func revoke(_ previousOwner: PartitionClaim, of partition: Int32) async throws(EventLogError) -> FencingResult? {
+    func revoke(_ previousOwner: PartitionClaim, of partition: Int32) async throws(KafkaError) -> FencingResult? {
         let peerStatus = peerStatus(previousOwner.silo)
         if peerStatus.isReachable, await requestRelease(from: previousOwner, of: partition) { return .released }
         guard peerStatus != .present, await heartbeats.liveness.isSilent(previousOwner.silo) else { return nil }
@@ -106,13 +106,13 @@ actor SiloOwnerFencing: OwnerFencing, SiloActor {
     }
 
     /// Fences a silo. Concurrent requests from several partitions share one or two producer initializations.
-    private func fence(_ previousOwner: PartitionClaim) async throws(EventLogError) {
+    private func fence(_ previousOwner: PartitionClaim) async throws(KafkaError) {
         let id = previousOwner.transactionalId
         let fence =
             fences[id]
             ?? CoalescedRead<Void>(on: executor) { [executor, makeProducer, logger] in
                 let producer = try await executor.offload { try makeProducer(id) }
-                do throws(EventLogError) {
+                do throws(KafkaError) {
                     try await producer.initialize(timeout: .seconds(10))
                 } catch {
                     await producer.close()
@@ -126,7 +126,7 @@ actor SiloOwnerFencing: OwnerFencing, SiloActor {
         do {
             try await fence.value()
         } catch {
-            throw error as? EventLogError ?? .closed("The task was cancelled while fencing \(previousOwner.silo).")
+            throw error as? KafkaError ?? .closed("The task was cancelled while fencing \(previousOwner.silo).")
         }
     }
 }

@@ -1,8 +1,8 @@
 import Logging
 import Metrics
 import OrchestraCore
-import OrchestraEventLog
 import OrchestraGrains
+import OrchestraKafka
 import OrchestraPlacement
 
 /// Runs this silo's partitions and locates the others.
@@ -160,14 +160,14 @@ actor SiloPartitions: SiloActor {
     }
 
     /// Ends the ownership of all partitions, because the producer's epoch has ended.
-    func endEpoch(_ error: EventLogError) {
+    func endEpoch(_ error: KafkaError) {
         for runtime in runtimes { runtime.assumeIsolated { $0.endEpoch(error) } }
     }
 
     /// Stops serving and following all partitions until ``resume()``, and discards their state in memory.
     func suspend(_ reason: OrchestraError) {
         suspension = OrchestraError(.unavailable, reason.message, nextStep: reason.nextStep)
-        endEpoch(EventLogError(kind: .retriable, name: "_STATE", message: reason.message, isAlreadyLogged: true))
+        endEpoch(KafkaError(kind: .retriable, name: "_STATE", message: reason.message, isAlreadyLogged: true))
         for runtime in runtimes { runtime.assumeIsolated { $0.drain() } }
     }
 

@@ -1,6 +1,6 @@
 package import OrchestraCore
-package import OrchestraEventLog
 import OrchestraGrains
+package import OrchestraKafka
 
 /// The topics that only silos use, and the settings with which silos create topics.
 extension Topics {

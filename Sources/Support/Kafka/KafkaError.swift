@@ -1,7 +1,7 @@
 package import Logging
 
 /// An error from a Kafka client, classified by how the caller can recover.
-package struct EventLogError: Error, Sendable, Hashable, CustomStringConvertible {
+package struct KafkaError: Error, Sendable, Hashable, CustomStringConvertible {
     /// The categories of errors.
     package enum Kind: String, Sendable, Hashable {
         /// The call had no effect, and a retry may succeed.
