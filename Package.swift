@@ -397,7 +397,8 @@ let package = Package(
             [
                 "OrchestraAgentFiles", "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore",
                 "OrchestraKafka", "OrchestraGrains", "OrchestraHTTPClient", "OrchestraKernel",
-                "OrchestraLocalBroker", "OrchestraLocalRegistry", "OrchestraModels", "OrchestraRecords", "OrchestraSilo", "OrchestraWorkflows", lifecycle, logging, metricsTestKit, nio,
+                "OrchestraLocalBroker", "OrchestraLocalRegistry", "OrchestraModels", "OrchestraRecords",
+                "OrchestraSilo", "OrchestraWorkflows", lifecycle, logging, metricsTestKit, nio,
                 nioPosix,
             ]),
         tests(

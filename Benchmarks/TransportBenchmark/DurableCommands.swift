@@ -47,7 +47,9 @@ enum DurableCommands {
     static func run(_ arguments: [String]) async throws {
         let numbers = arguments.dropFirst().compactMap { Int($0) }
         precondition(numbers.count == 4, "usage: commands PORT,PORT,… PARTITIONS GRAINS CALLERS SECONDS")
-        let (grains, callers, seconds) = (numbers[1], numbers[2], Double(numbers[3]))
+        let grains = numbers[1]
+        let callers = numbers[2]
+        let seconds = Double(numbers[3])
         let (cluster, running) = try OwnerCalls.connect(ports: arguments[0], partitionCount: numbers[0])
         let refused = Mutex<[String: Int]>([:])
         let latencies = try await measure(outstanding: callers, seconds: seconds, keys: keys(count: grains)) { key in

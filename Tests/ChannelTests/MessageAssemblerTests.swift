@@ -8,7 +8,8 @@ import Testing
     /// Feeds bytes one at a time to the client side of a connection.
     private func events(_ bytes: [UInt8]) throws(WebSocket.Closed) -> [MessageAssembler.Event] {
         var assembler = MessageAssembler(expectsMask: false, maximumSize: 4)
-        var (input, events): (ByteBuffer, [MessageAssembler.Event]) = (ByteBuffer(), [])
+        var input: ByteBuffer = ByteBuffer()
+        var events: [MessageAssembler.Event] = []
         for byte in bytes {
             input.writeInteger(byte)
             while let event = try assembler.next(from: &input) { events.append(event) }

@@ -4,7 +4,11 @@ import Testing
 @Suite struct CallerTests {
     @Test func anIdentitySurvivesEncoding() throws {
         let caller = Caller(tenant: "acme", user: "ada \"l\"", groups: ["a", "b"], claims: ["n": [1, nil]])
-            .changing { ($0.keyID, $0.permissions, $0.isDirect) = ("k", [.read], true) }.addingRequesters(["acme/bob"])
+            .changing {
+                $0.keyID = "k"
+                $0.permissions = [.read]
+                $0.isDirect = true
+            }.addingRequesters(["acme/bob"])
         #expect(try Caller(encoded: caller.encoded) == caller)
         #expect(try Caller(encoded: Caller.anonymous.recorded) == .anonymous)
     }

@@ -10,9 +10,8 @@ import Testing
     }
 
     @Test func comparesKeysByBytes() throws {
-        let (composed, decomposed) = (
-            try GrainID(type: "workflow", key: "caf\u{E9}"), try GrainID(type: "workflow", key: "cafe\u{301}")
-        )
+        let composed = try GrainID(type: "workflow", key: "caf\u{E9}")
+        let decomposed = try GrainID(type: "workflow", key: "cafe\u{301}")
         #expect(composed != decomposed, "Kafka treats these as different keys.")
         #expect(Set([composed, decomposed]).count == 2)
     }

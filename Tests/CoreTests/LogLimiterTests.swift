@@ -17,7 +17,8 @@ import Testing
     }
 
     @Test func groupsLinesThatDifferOnlyInNumbers() {
-        let (limiter, start) = (LogLimiter(), ContinuousClock.now)
+        let limiter = LogLimiter()
+        let start = ContinuousClock.now
         func failed(at second: Int) -> Int? {
             limiter.admit(line: "Connect to 127.0.0.1:9092 failed (after \(second)ms)", now: start + .seconds(second))
         }
@@ -28,7 +29,8 @@ import Testing
     }
 
     @Test func groupsLongLinesByPrefix() {
-        let (limiter, start) = (LogLimiter(), ContinuousClock.now)
+        let limiter = LogLimiter()
+        let start = ContinuousClock.now
         for count in 0..<1000 {
             #expect(limiter.admit(line: String(repeating: "x", count: count), now: start) == (count <= 200 ? 0 : nil))
         }

@@ -4,7 +4,8 @@ import Testing
 @Suite struct PromiseTests {
     @Test func allWaitersReceiveFirstResult() async throws {
         let promise = Promise<Int>()
-        async let (one, other) = (promise.value(), promise.value())
+        async let one = promise.value()
+        async let other = promise.value()
         promise.finish(.success(1))
         promise.finish(.success(2))
         #expect(try await (one, other) == (1, 1))

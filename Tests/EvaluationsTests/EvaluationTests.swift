@@ -45,7 +45,10 @@ import Testing
     @Test func effectsOfToolsThatTheCandidateDoesNotReachAreRemoved() async throws {
         let client = try await Shop.cluster().client
         try await client.ask("limited 1 500", id: "a")
-        let report = try await evaluate(["a"], client) { ($0.candidate, $0.instructions) = ("billing", "Be stingy.") }
+        let report = try await evaluate(["a"], client) {
+            $0.candidate = "billing"
+            $0.instructions = "Be stingy."
+        }
         #expect(report.effectTotals.map(\.description) == ["limited: 1 fewer, -5.00 in total"])
     }
 
@@ -99,7 +102,8 @@ import Testing
         let short = Scorer("short") { result, _ in result.candidate.answer == "No." ? 1 : 0 }
         var evaluation = Evaluation(
             agent: "desk", cases: [EvaluationCase(agent: "desk", input: "hello", expected: "Hi.")])
-        (evaluation.scorers, evaluation.rubric) = (["short"], "Is it polite?")
+        evaluation.scorers = ["short"]
+        evaluation.rubric = "Is it polite?"
         let report = try await Shop.cluster(activities: [short], model: model).client.evaluate(evaluation).result()
         #expect(report.meanScores == ["short": 1, "judge": 0.25])
         #expect(report.cases.map(\.outcome) == [.changed])

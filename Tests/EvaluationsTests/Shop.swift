@@ -13,7 +13,8 @@ enum Shop {
 
     /// Responds to `TOOL ORDER CENTS` by calling that tool, and to a tool result by repeating it.
     static let model = ScriptedModel(answering: { request in
-        let (instructions, last) = (request.messages[0].content, request.messages[request.messages.count - 1])
+        let instructions = request.messages[0].content
+        let last = request.messages[request.messages.count - 1]
         let words = (request.messages.last { $0.role == .user }?.content ?? "").split(separator: " ").map(String.init)
         guard words.count == 3, let cents = Int(words[2]) else {
             return .assistant("\(instructions) \(request.messages.count)")

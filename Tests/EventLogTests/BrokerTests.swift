@@ -373,7 +373,8 @@ private actor GroupObserver {
     nonisolated func follow(_ name: String, _ member: GroupConsumer) async {
         do {
             while true {
-                var (next, records): ([TopicPartition: Int64], [GroupEvent]) = ([:], [])
+                var next: [TopicPartition: Int64] = [:]
+                var records: [GroupEvent] = []
                 for event in try await member.next(maximumRecords: 10) {
                     if case .record(let record) = event {
                         next[record.topicPartition] = record.offset + 1

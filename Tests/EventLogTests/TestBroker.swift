@@ -56,7 +56,8 @@ actor TestBroker {
     func breakConnections() -> Int {
         let descriptors = (try? FileManager.default.contentsOfDirectory(atPath: "/proc/self/fd")) ?? []
         return descriptors.compactMap(Int32.init).count { descriptor in
-            var (peer, size) = (sockaddr_in(), socklen_t(MemoryLayout<sockaddr_in>.size))
+            var peer = sockaddr_in()
+            var size = socklen_t(MemoryLayout<sockaddr_in>.size)
             let failed = withUnsafeMutablePointer(to: &peer) {
                 $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { getpeername(descriptor, $0, &size) }
             }

@@ -221,7 +221,8 @@ import Testing
         let folder = FileManager.default.temporaryDirectory.appending(path: "https-\(UUID().uuidString)")
         try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
         defer { try? FileManager.default.removeItem(at: folder) }
-        let (shown, valid) = (try first(folder), try Certificates.cluster(in: folder))
+        let shown = try first(folder)
+        let valid = try Certificates.cluster(in: folder)
         let client = try TLSContext(
             .client, certificate: valid.certificate, key: valid.key, trustRoots: valid.trustRoots)
         let server = try RenewedContexts(interval: .milliseconds(5)) { () throws(TLSError) in

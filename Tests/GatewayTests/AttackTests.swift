@@ -29,8 +29,12 @@ import Testing
         init(
             _ description: String, _ method: String, _ path: String, _ headers: [String], body: String = "", status: Int
         ) {
-            (testDescription, self.method, self.path) = (description, method, path)
-            (self.headers, self.body, self.status) = (headers, body, status)
+            testDescription = description
+            self.method = method
+            self.path = path
+            self.headers = headers
+            self.body = body
+            self.status = status
         }
 
         var request: String {

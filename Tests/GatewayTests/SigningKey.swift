@@ -13,7 +13,8 @@ final class SigningKey: Sendable {
     nonisolated(unsafe) private let key: OpaquePointer
 
     init(_ algorithm: JWKS.Algorithm, id: String) {
-        (self.algorithm, self.id) = (algorithm, id)
+        self.algorithm = algorithm
+        self.id = id
         let kind =
             switch algorithm {
             case .rs256: EVP_PKEY_RSA
@@ -73,7 +74,8 @@ final class SigningKey: Sendable {
         let context = EVP_MD_CTX_new()!
         defer { EVP_MD_CTX_free(context) }
         EVP_DigestSignInit_ex(context, nil, algorithm == .eddsa ? nil : "SHA256", nil, nil, key, nil)
-        var (signature, count) = ([UInt8](repeating: 0, count: 512), 512)
+        var signature = [UInt8](repeating: 0, count: 512)
+        var count = 512
         precondition(EVP_DigestSign(context, &signature, &count, message, message.count) == 1)
         guard algorithm == .es256 else { return Array(signature[..<count]) }
         // The DER signature has two integers of up to 33 bytes. A tag and a length precede each.

@@ -366,9 +366,11 @@ enum SlowReader {
     /// Requests a path, and returns the number of bytes received until the response or the connection ended.
     static func read(_ path: String, from port: Int, after delay: Duration) async throws -> Int {
         let file = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-        var (bufferSize, address) = (Int32(32 << 10), sockaddr_in())
+        var bufferSize = Int32(32 << 10)
+        var address = sockaddr_in()
         setsockopt(file, SOL_SOCKET, SO_RCVBUF, &bufferSize, 4)
-        (address.sin_family, address.sin_port) = (sa_family_t(AF_INET), in_port_t(port).bigEndian)
+        address.sin_family = sa_family_t(AF_INET)
+        address.sin_port = in_port_t(port).bigEndian
         address.sin_addr.s_addr = inet_addr("127.0.0.1")
         let isConnected = withUnsafePointer(to: &address) {
             $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { connect(file, $0, 16) == 0 }
@@ -379,7 +381,8 @@ enum SlowReader {
         try await Task.sleep(for: delay)
         return await withCheckedContinuation { continuation in
             Thread.detachNewThread {
-                var (bytes, count) = ([UInt8](repeating: 0, count: 1 << 20), 0)
+                var bytes = [UInt8](repeating: 0, count: 1 << 20)
+                var count = 0
                 while count <= text.count {
                     let part = recv(file, &bytes, bytes.count, 0)
                     guard part > 0 else { break }

@@ -220,7 +220,8 @@ import Testing
 
     @Test func unsentBodiesDoNotBlockOtherCallers() async throws {
         var limits = GatewayLimits()
-        (limits.maximumConcurrentTriggers, limits.maximumBodyBytes) = (2, 100_000)
+        limits.maximumConcurrentTriggers = 2
+        limits.maximumBodyBytes = 100_000
         try await withGateway(limits: limits) { _, port in
             var connections: [RawConnection] = []
             defer { connections.forEach { $0.close() } }
@@ -291,7 +292,8 @@ import Testing
                 }
                 return statuses
             }
-            let (monday, tuesday) = ("2027-01-04T08:00:00Z", "2027-01-05T08:00:00Z")
+            let monday = "2027-01-04T08:00:00Z"
+            let tuesday = "2027-01-05T08:00:00Z"
             let timed = try await statuses("a", [monday, monday, tuesday, ""])
             #expect(timed == [202, 202, 422, 422])
             let untimed = try await statuses("b", ["", "", monday])

@@ -164,7 +164,8 @@ import Testing
     /// Other Kafka producers send no digest.
     @Test func deduplicatesDelayedWorkflowStartedFromKafka() async throws {
         try await withDesk { cluster, port in
-            let (input, time) = (#"{"to":"Ada"}"#, Timestamp(millisecondsSinceEpoch: 4_102_444_800_000))
+            let input = #"{"to":"Ada"}"#
+            let time = Timestamp(millisecondsSinceEpoch: 4_102_444_800_000)
             let event = WorkflowStartEvent(
                 workflowId: "late", workflow: "Letter", input: input, acceptedAt: .now,
                 inputIsJSON: true, startAt: time)

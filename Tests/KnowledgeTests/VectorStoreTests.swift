@@ -34,7 +34,8 @@ import Testing
 
     @Test func workerSeesTheChangesOfAnotherWorkerAcrossCompaction() async throws {
         let cluster = try await TestCluster()
-        let (writer, reader) = (EmbeddedVectorStore(), EmbeddedVectorStore())
+        let writer = EmbeddedVectorStore()
+        let reader = EmbeddedVectorStore()
         let place = VectorCollection(tenant: nil, name: "c", dimensions: 0, cluster: cluster.client)
         func found() async throws -> [String] {
             try await reader.search(VectorQuery(.keywords("old new"), limit: 100), in: place).map(\.chunk.text)

@@ -16,7 +16,8 @@ struct CompatibilityLevelTests {
 
     @Test("BACKWARD checks that new readers read old data, and FORWARD that old readers read new data")
     func directions() throws {
-        let (old, new) = (try schema(a), try schema(a + "," + b))
+        let old = try schema(a)
+        let new = try schema(a + "," + b)
         let after = [(version: Int32(1), schema: old)]
         #expect(!CompatibilityLevel.backward.violations(to: new, after: after).isEmpty)
         #expect(CompatibilityLevel.forward.violations(to: new, after: after).isEmpty)

@@ -47,7 +47,8 @@ struct SchemaIdentityTests {
         func fields(_ one: String, _ two: String) -> String {
             #"{"type":"record","name":"R","fields":[{"name":"a","type":\#(one)},{"name":"b","type":\#(two)}]}"#
         }
-        let (date, int) = (#"{"type":"int","logicalType":"date"}"#, #""int""#)
+        let date = #"{"type":"int","logicalType":"date"}"#
+        let int = #""int""#
         #expect(try identity(fields(date, int)) != identity(fields(int, date)))
         let quoted = #"{"type":"int","logicalType":"\")\n(\""}"#
         #expect(try identity(fields(quoted, int)) != identity(fields(int, quoted)))

@@ -45,7 +45,8 @@ import Testing
     /// At startup, the DNS name that all silos share may still resolve to the address of the node's previous process.
     @Test func startsClusterWhenSeedResolvesToSelf() {
         var node = TestNode("node-0", joiningThrough: [NodeAddress(host: "silos", port: 7400)])
-        var (directives, hasJoined) = (node.step(.start), false)
+        var directives = node.step(.start)
+        var hasJoined = false
         for outcome in [DialOutcome.timedOut, .answered(NodeID("node-0"), generation: 0)] {
             for _ in 0..<24_000 where !hasJoined {
                 for directive in directives {

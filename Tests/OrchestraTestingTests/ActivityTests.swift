@@ -13,7 +13,8 @@ import Testing
         var timeout = Duration.seconds(300)
 
         func run(_ context: WorkflowContext) async throws -> String {
-            let (start, work) = (context.now, Activity("work") { (_: Int, _) in "" })
+            let start = context.now
+            let work = Activity("work") { (_: Int, _) in "" }
             var outcome: String
             do {
                 outcome = try await context.executeActivity(work, 1, step: "work", timeout: timeout, retry: policy)

@@ -47,7 +47,8 @@ import Testing
 
     @Test func editedArgumentsAreCheckedAgainstThePolicy() async throws {
         let cluster = try await Bank.cluster()
-        let (lead, board) = (try cluster.user("lea", in: ["lead"]), try cluster.user("bo", in: ["board"]))
+        let lead = try cluster.user("lea", in: ["lead"])
+        let board = try cluster.user("bo", in: ["board"])
         let payment = try await cluster.user("ada").askTeller(#"pay {"account":"a","cents":500}"#)
         try await lead.submitApproval(
             cluster.pendingRequest(), Approval(isApproved: true, edited: #"{"cents":50000,"account":"a"}"#))
@@ -279,7 +280,8 @@ import Testing
 
     @Test func usersWhoResetOrForkAreRequestersToo() async throws {
         let cluster = try await Bank.cluster([Transfer.self])
-        let (ada, max) = (try cluster.user("ada", in: ["lead"]), try cluster.user("max", in: ["lead"], canManage: true))
+        let ada = try cluster.user("ada", in: ["lead"])
+        let max = try cluster.user("max", in: ["lead"], canManage: true)
         let managed = try await max.workflow(Transfer.self, id: ada.start(Transfer(cents: 5)).id)
         try await managed.reset(to: "approval")
         await expectError(.forbidden) { try await max.submitApproval(cluster.pendingRequest(), yes) }

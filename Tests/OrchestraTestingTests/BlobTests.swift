@@ -111,10 +111,8 @@ import Testing
 
     @Test func keepsAnUnusedUploadForTheGracePeriodAndInsideItsTenant() async throws {
         let cluster = try await TestCluster()
-        let (ada, eve) = (
-            try cluster.client(as: Caller(tenant: "a", user: "ada")),
-            try cluster.client(as: Caller(tenant: "e", user: "eve"))
-        )
+        let ada = try cluster.client(as: Caller(tenant: "a", user: "ada"))
+        let eve = try cluster.client(as: Caller(tenant: "e", user: "eve"))
         let file = Attachment(data: [1, 2, 3], mediaType: "application/zip")
         let id = try #require(try await ada.upload(file).blobID)
         for other in [id, "~a~\(id)", "../a/\(id)"] {

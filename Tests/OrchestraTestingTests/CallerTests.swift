@@ -78,7 +78,8 @@ import Testing
 
     @Test func eachMessageRunsAsItsSender() async throws {
         let cluster = try await makeCluster()
-        let (ada, max) = (try cluster.user("ada"), try cluster.user("max", canManage: true))
+        let ada = try cluster.user("ada")
+        let max = try cluster.user("max", canManage: true)
         for (client, name) in [
             (ada, "acme/ada"), (max, "acme/max"), (cluster.client, "acme/anonymous"), (ada, "acme/ada"),
         ] {
@@ -113,7 +114,8 @@ import Testing
 
     @Test func toolsStayInTheTenantUnlessTheyOptOut() async throws {
         let cluster = try await makeCluster()
-        let (ada, eve) = (try cluster.user("ada"), try cluster.client(as: Caller(tenant: "evil", user: "eve")))
+        let ada = try cluster.user("ada")
+        let eve = try cluster.client(as: Caller(tenant: "evil", user: "eve"))
         _ = try await ada.askTeller(#"pay {"account":"a","cents":5}"#).result()
         _ = try await cluster.client.askTeller(#"pay {"account":"a","cents":6}"#).result()
         for account in ["a", "~acme~a"] {
@@ -126,7 +128,8 @@ import Testing
 
     @Test func anEffectIsPerTenantAndItsResultPerUser() async throws {
         let cluster = try await makeCluster()
-        let (ada, eve) = (try cluster.user("ada"), try cluster.client(as: Caller(tenant: "evil", user: "eve")))
+        let ada = try cluster.user("ada")
+        let eve = try cluster.client(as: Caller(tenant: "evil", user: "eve"))
         for client in [ada, ada, eve] {
             #expect(try await client.askTeller(#"refund {"account":"a"}"#).result() == "7")
         }

@@ -66,7 +66,8 @@ import Testing
 
     @Test(arguments: [(SmallModel.Overflow.known, 1_500), (.error, 1_500), (.cutOff, 1_500), (.error, 2_000_000)])
     func compactsWithinOneToolLoop(_ overflow: SmallModel.Overflow, resultSize: Int) async throws {
-        let (pages, count) = (RecordedValues<Int>(), resultSize > 2_000 ? 1 : 12)
+        let pages = RecordedValues<Int>()
+        let count = resultSize > 2_000 ? 1 : 12
         let model = SmallModel(overflow: overflow) { request in
             #expect(request.messages.contains(.user("Read the book.")))
             guard pages.all.count < count else { return .assistant("Done.") }

@@ -231,7 +231,8 @@ import Testing
         let chat = try await cluster.client.conversation("chat-8", with: "desk")
         let notes = Notes()
         #expect(try await chat.send("look 17") { notes.add($0) } == "It says: 9900 cents")
-        let (answer, look) = ("It says: 9900 cents", ChatMessage.calling("lookUpOrder", #"{"order":"17"}"#))
+        let answer = "It says: 9900 cents"
+        let look = ChatMessage.calling("lookUpOrder", #"{"order":"17"}"#)
         #expect(
             notes.all == [
                 .message(.user("look 17")), .calling(look.toolCalls), .message(look),
@@ -287,7 +288,8 @@ import Testing
             Agent("clock") { "clock heard: \($0.input)" }, Agent("porter") { "porter heard: \($0.input)" },
         ]
         let model = ScriptedModel(answering: { request in
-            let (me, last) = (request.messages[0].content, request.messages.last?.content ?? "")
+            let me = request.messages[0].content
+            let last = request.messages.last?.content ?? ""
             if last == "facts", me == "lead" { return .calling("ask_researcher_1", #"{"input":"how many?"}"#) }
             if last == "invoice", me == "lead" { return .calling("transfer_to_billing", "{}") }
             if last == "time" { return .calling("ask_clock", #"{"input":"what time?"}"#) }

@@ -33,7 +33,8 @@ import Testing
 
     @Test func concurrencyIsLimitedPerKeyAndTenant() async throws {
         let cluster = try await TestCluster(workflows: [Job.self])
-        let (origin, limits) = (cluster.now, FlowControl(key: "a", concurrency: 2))
+        let origin = cluster.now
+        let limits = FlowControl(key: "a", concurrency: 2)
         var jobs = try await start(5, limits, cluster.client)
         jobs += try await start(1, FlowControl(key: "b", concurrency: 2), cluster.client, prefix: "b")
         let acme = try cluster.client(as: Caller(tenant: "acme", user: "ada"))
@@ -50,7 +51,8 @@ import Testing
 
     @Test func everyEndReleasesThePermit() async throws {
         let cluster = try await TestCluster(workflows: [Job.self])
-        let (origin, limits) = (cluster.now, FlowControl(concurrency: 1))
+        let origin = cluster.now
+        let limits = FlowControl(concurrency: 1)
         let failing = try await cluster.client.start(Job(limits: limits, fails: true))
         let jobs = try await start(4, limits, cluster.client)
         try await jobs[1].cancel()
@@ -69,7 +71,8 @@ import Testing
 
     @Test func rateLimitUsesASlidingWindow() async throws {
         let cluster = try await TestCluster(workflows: [Job.self])
-        let (origin, limits) = (cluster.now, FlowControl(rate: .init(2, per: .seconds(10))))
+        let origin = cluster.now
+        let limits = FlowControl(rate: .init(2, per: .seconds(10)))
         var jobs = try await start(1, limits, cluster.client, prefix: "first")
         try await cluster.advance(by: .seconds(7))
         jobs += try await start(4, limits, cluster.client)
@@ -78,7 +81,8 @@ import Testing
 
     @Test func debounceRunsOnlyTheLastWorkflow() async throws {
         let cluster = try await TestCluster(workflows: [Job.self])
-        let (origin, limits) = (cluster.now, FlowControl(debounce: .seconds(10)))
+        let origin = cluster.now
+        let limits = FlowControl(debounce: .seconds(10))
         let replaced = try await start(2, limits, cluster.client, prefix: "early")
         try await cluster.advance(by: .seconds(9))
         #expect(try await startTimes(start(1, limits, cluster.client), since: origin) == [19])

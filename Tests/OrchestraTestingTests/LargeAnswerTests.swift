@@ -22,7 +22,8 @@ import Testing
         for _ in 0..<14 { try await cluster.client.start(Asking()) }
         // This returns when every workflow has made its request.
         try await cluster.advance(by: .seconds(1))
-        var (ids, next): (Set<String>, String?) = ([], nil)
+        var ids: Set<String> = []
+        var next: String? = nil
         repeat {
             let page = try await cluster.client.pendingApprovals(after: next)
             #expect(page.requests.count <= 6)

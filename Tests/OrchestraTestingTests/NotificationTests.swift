@@ -55,7 +55,8 @@ import Testing
 
     @Test func approvalIsRequestedEscalatedAndDecidedAtItsTimeout() async throws {
         let cluster = try await TestCluster(workflows: [Ask.self])
-        let (ada, bob) = (Caller(tenant: "acme", user: "ada"), Caller(tenant: "acme", user: "bob"))
+        let ada = Caller(tenant: "acme", user: "ada")
+        let bob = Caller(tenant: "acme", user: "bob")
         for user in [ada, bob] { try await cluster.session(of: user).subscribe(to: ["approval.*"], id: "approvals") }
         try await cluster.client(as: ada).start(Ask())
         try await cluster.advance(by: .hours(3))

@@ -148,7 +148,8 @@ import Testing
 
     @Test func schedulesAreLimitedPerTenant() async throws {
         let cluster = try await makeCluster()
-        let (ada, yearly) = (try cluster.user("ada"), try Schedule(Waiting(), cron: "@yearly"))
+        let ada = try cluster.user("ada")
+        let yearly = try Schedule(Waiting(), cron: "@yearly")
         for number in 0...10 { try await ada.start(yearly, id: "s\(number)") }
         try await cluster.advance(by: .zero)
         #expect(

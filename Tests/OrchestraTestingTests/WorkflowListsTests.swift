@@ -46,11 +46,13 @@ import Testing
             try await cluster.client.workflows(matching: WorkflowFilter(statuses: [.running], since: since)).workflows
                 .count == 2)
 
-        var (pages, next): ([[String]], String?) = ([], nil)
+        var pages: [[String]] = []
+        var next: String? = nil
         repeat {
             let page = try await cluster.client.workflows(
                 matching: WorkflowFilter(statuses: [.running]), limit: 2, after: next)
-            (pages, next) = (pages + [page.workflows.map(\.workflowID)], page.next)
+            pages = pages + [page.workflows.map(\.workflowID)]
+            next = page.next
         } while next != nil
         #expect(pages == [["order-6", "order-5"], ["order-4", "order-1"], ["order-0"]])
         await #expect(throws: OrchestraError.self) { _ = try await cluster.client.workflows(limit: 0) }
@@ -65,10 +67,12 @@ import Testing
             if number % 10 == 0 { try await cluster.advance(by: .seconds(1)) }
         }
         let all = try await cluster.client.workflows(limit: 1_000).workflows.map(\.workflowID)
-        var (paged, next): ([String], String?) = ([], nil)
+        var paged: [String] = []
+        var next: String? = nil
         repeat {
             let page = try await cluster.client.workflows(limit: limit, after: next)
-            (paged, next) = (paged + page.workflows.map(\.workflowID), page.next)
+            paged = paged + page.workflows.map(\.workflowID)
+            next = page.next
         } while next != nil
         #expect(paged == all && Set(all).count == 200)
     }

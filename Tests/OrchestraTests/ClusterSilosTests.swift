@@ -30,7 +30,8 @@ import Testing
     private func call(
         _ kind: GrainCallRequest.Kind, _ answers: OrchestraError.Code?...
     ) async throws -> (code: OrchestraError.Code?, requests: [GrainCallRequest]) {
-        let (owner, logger) = (Owner(answers), Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
+        let owner = Owner(answers)
+        let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         let server = CallServer(host: "127.0.0.1", port: 0, handler: owner, logger: logger)
         let context = NodeContext(
             role: "gateway", configuration: try ResolvedConfiguration(layers: [], filePath: nil), logger: logger)

@@ -42,7 +42,8 @@ final class CommitChecker: @unchecked Sendable {
     private(set) var changesOfOwner = 0
 
     init(_ codec: PlainCodec, _ history: History) {
-        (self.codec, self.history) = (codec, history)
+        self.codec = codec
+        self.history = history
     }
 
     /// Returns the sequence number of a partition's last commit.

@@ -18,7 +18,9 @@ final class ModelProducer: TransactionSink, @unchecked Sendable {
     private var number = 0
 
     init(_ id: String, on host: VirtualHost, _ kafka: ModelKafka) {
-        (self.id, self.host, self.kafka) = (id, host, kafka)
+        self.id = id
+        self.host = host
+        self.kafka = kafka
     }
 
     func initialize(timeout: Duration) async throws(KafkaError) {
@@ -26,7 +28,8 @@ final class ModelProducer: TransactionSink, @unchecked Sendable {
         guard phase == .created else { throw stateError }
         let deadline = host.world.time + timeout.microseconds
         while host.world.time < deadline {
-            let (id, host) = (id, host)
+            let id = id
+            let host = host
             let answer = await kafka.request(from: host, until: deadline) { $0.initialize(id, by: host) }
             guard let answer else { break }
             if let epoch = answer {
@@ -66,7 +69,9 @@ final class ModelProducer: TransactionSink, @unchecked Sendable {
     func close() async { phase = .closed }
 
     private func append(_ records: [ProducerRecord], _ part: Int, _ deadline: Int64) async throws(KafkaError) {
-        let (id, epoch, number) = (id, epoch, number)
+        let id = id
+        let epoch = epoch
+        let number = number
         while true {
             let answer = await kafka.request(from: host, until: deadline) {
                 $0.append(records, of: id, epoch: epoch, number: number, part: part)
@@ -100,7 +105,9 @@ final class ModelProducer: TransactionSink, @unchecked Sendable {
     }
 
     private func end(commit: Bool, _ deadline: Int64) async -> ModelKafka.Answer? {
-        let (id, epoch, number) = (id, epoch, number)
+        let id = id
+        let epoch = epoch
+        let number = number
         return await kafka.request(from: host, until: deadline) {
             $0.end(id, epoch: epoch, number: number, commit: commit)
         }
@@ -139,7 +146,9 @@ final class ModelRecordSource: RecordSource, @unchecked Sendable {
         _ positions: [TopicPartition: Int64], isCommitted: Bool, on host: VirtualHost, _ kafka: ModelKafka,
         onClose: @escaping () -> Void = {}
     ) {
-        (self.isCommitted, self.host, self.kafka) = (isCommitted, host, kafka)
+        self.isCommitted = isCommitted
+        self.host = host
+        self.kafka = kafka
         readings = positions.sorted { $0.key < $1.key }.map {
             Reading(partition: kafka.partition($0.key), next: $0.value)
         }
@@ -205,7 +214,9 @@ final class ModelLog: SiloLog, @unchecked Sendable {
     private var open: Set<TopicPartition> = []
 
     init(_ kafka: ModelKafka, on host: VirtualHost, partitionCount: Int32) {
-        (self.kafka, self.host, self.partitionCount) = (kafka, host, partitionCount)
+        self.kafka = kafka
+        self.host = host
+        self.partitionCount = partitionCount
     }
 
     func create(_ topics: [TopicSpecification]) async throws(KafkaError) {

@@ -30,7 +30,8 @@ final class ModelGossip: Gossip, @unchecked Sendable {
     private let names: [String]
 
     init(_ names: [String], _ network: ModelNetwork) {
-        (self.names, self.network) = (names, network)
+        self.names = names
+        self.network = network
         world = network.world
     }
 
@@ -75,7 +76,8 @@ final class ModelGossip: Gossip, @unchecked Sendable {
             for name in names { changed(name, within: 0...1_000_000) }
             return
         }
-        let (observer, subject) = (names[world.random.below(names.count)], names[world.random.below(names.count)])
+        let observer = names[world.random.below(names.count)]
+        let subject = names[world.random.below(names.count)]
         let pause = min(duration, world.between(20_000, 500_000))
         if lies.remove([observer, subject]) == nil { lies.insert([observer, subject]) }
         changed(subject, within: 0...50_000)
@@ -83,7 +85,8 @@ final class ModelGossip: Gossip, @unchecked Sendable {
     }
 
     func heal() {
-        (sides, lies) = ([:], [])
+        sides = [:]
+        lies = []
         for name in names { changed(name, within: 0...3_000_000) }
     }
 

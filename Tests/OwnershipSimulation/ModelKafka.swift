@@ -28,7 +28,9 @@ final class ModelKafka: @unchecked Sendable {
         fileprivate var unmarked: [Partition] = []
 
         fileprivate init(producer: String, epoch: Int, number: Int) {
-            (self.producer, self.epoch, self.number) = (producer, epoch, number)
+            self.producer = producer
+            self.epoch = epoch
+            self.number = number
         }
     }
 

@@ -184,7 +184,9 @@ package final class OwnershipRun {
         let start = world.time
         isHealing = true
         kafka.isDown = false
-        (kafka.extraLatency, kafka.abortRate, kafka.lossRate) = (0, 0, 0)
+        kafka.extraLatency = 0
+        kafka.abortRate = 0
+        kafka.lossRate = 0
         network.cuts = []
         gossip.heal()
         for process in processes where !process.host.isDead {
@@ -212,7 +214,8 @@ package final class OwnershipRun {
         checkReceipts()
         // Decisions made during the faults may still take effect. After that, no partition may move.
         world.run(until: world.time + 6_000_000)
-        let (initializations, changes) = (kafka.initializations, checker.changesOfOwner)
+        let initializations = kafka.initializations
+        let changes = checker.changesOfOwner
         world.run(until: world.time + 4_000_000)
         if checker.changesOfOwner != changes { workload.history.violation("Partitions keep moving") }
         if !isSettled { workload.history.violation("The cluster diverged again: \(unsettled)") }

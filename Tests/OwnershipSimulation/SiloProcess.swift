@@ -32,7 +32,9 @@ final class SiloProcess: @unchecked Sendable {
         network: any SiloNetwork,
         settings: OwnershipSettings, stores: LocalStores?, leaving: @escaping @Sendable (Bool) async -> Void
     ) throws {
-        (self.name, self.generation, self.host) = (name, generation, host)
+        self.name = name
+        self.generation = generation
+        self.host = host
         var configuration = SiloConfiguration(
             nodeID: name, generation: generation, kafka: KafkaConfiguration(bootstrapServers: "model", clientID: name))
         configuration.endedGenerations = endedGeneration.map { [$0] } ?? []
@@ -41,7 +43,8 @@ final class SiloProcess: @unchecked Sendable {
         configuration.limits.idleTime = settings.idleTime
         configuration.stores = stores
         // Every grain is evicted as soon as possible.
-        (configuration.limits.cacheBytes, configuration.limits.flushInterval) = (0, .milliseconds(300))
+        configuration.limits.cacheBytes = 0
+        configuration.limits.flushInterval = .milliseconds(300)
         configuration.groupID = SiloProcess.group
         configuration.clocks = host.clocks
         configuration.tick = .milliseconds(100)

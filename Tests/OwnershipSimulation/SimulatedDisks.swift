@@ -16,7 +16,8 @@ final class SimulatedDisks {
         let memory = "/dev/shm"
         let parent =
             FileManager.default.isWritableFile(atPath: memory) ? memory : FileManager.default.temporaryDirectory.path
-        (root, random) = ("\(parent)/orchestra-simulation-\(UUID().uuidString)", SeededGenerator(seed: seed))
+        root = "\(parent)/orchestra-simulation-\(UUID().uuidString)"
+        random = SeededGenerator(seed: seed)
     }
 
     func delete() { try? FileManager.default.removeItem(atPath: root) }

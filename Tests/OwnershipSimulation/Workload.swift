@@ -29,7 +29,9 @@ final class Workload: @unchecked Sendable {
     private var orders = 0
 
     init(_ settings: OwnershipSettings, _ network: ModelNetwork, _ kafka: ModelKafka, keyCount: Int) throws {
-        (self.settings, self.network, self.kafka) = (settings, network, kafka)
+        self.settings = settings
+        self.network = network
+        self.kafka = kafka
         world = network.world
         host = VirtualHost("clients", in: world)
         partitioner = try Partitioner(partitionCount: settings.partitionCount)
@@ -79,7 +81,9 @@ final class Workload: @unchecked Sendable {
         while !isStopping {
             try? await host.sleep(.microseconds(world.between(20_000, 200_000)))
             count += 1
-            let (token, key, choice) = ("v\(count)", keys[world.random.below(keys.count)], world.random.below(3))
+            let token = "v\(count)"
+            let key = keys[world.random.below(keys.count)]
+            let choice = world.random.below(3)
             running += 1
             _ = Task(executorPreference: host) {
                 switch choice {
@@ -209,7 +213,8 @@ final class Workload: @unchecked Sendable {
         _ key: String, _ message: some Encodable & Sendable, _ name: String, _ kind: GrainCallRequest.Kind
     ) async {
         let adds = kind == .command
-        let (begun, read) = (boards.begin(key, adds: adds), history.begin(key))
+        let begun = boards.begin(key, adds: adds)
+        let read = history.begin(key)
         // A failed call may have taken effect. It is not retried, because an in-memory grain does not deduplicate
         // requests.
         guard let request = try? request(message, name, kind, key, id: "visit", of: Board.type),

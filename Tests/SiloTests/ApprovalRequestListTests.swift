@@ -34,7 +34,8 @@ import Testing
                 FoundGrains.Element(place: place, reply: number == 0 ? question : "[]")
             }
             var found = FoundGrains()
-            (found.grains, found.isComplete) = (grains, true)
+            found.grains = grains
+            found.isComplete = true
             return GrainCallReply(version: 1, payload: try MessageCoding.encode(found))
         }
     }

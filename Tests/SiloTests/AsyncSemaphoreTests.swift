@@ -16,7 +16,8 @@ import Testing
     @Test func waiterThatBecomesUrgentEntersFirst() async throws {
         let gate = AsyncSemaphore(limit: 1, on: QueueExecutor.tests)
         let notes = Notes()
-        let (isOpen, open) = (AsyncNotification(), AsyncNotification())
+        let isOpen = AsyncNotification()
+        let open = AsyncNotification()
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask {
                 await gate.enter {

@@ -67,7 +67,8 @@ import Testing
     }
 
     @Test func duplicateRequestIsAppliedOnce() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         let lifeOne = try PartitionBench(log: log, codec: codec)
         try await lifeOne.serve { (bench: PartitionBench) async throws in
             #expect(try await bench.grain("once").send(Add(amount: 5), requestID: "r1") == 5)

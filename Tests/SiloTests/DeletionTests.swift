@@ -17,7 +17,8 @@ import Testing
     }
 
     @Test func deletedGrainStillDeduplicatesRequests() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         let lifeOne = try PartitionBench(log: log, codec: codec)
         try await lifeOne.serve { bench in
             let reference = try bench.grain("a")

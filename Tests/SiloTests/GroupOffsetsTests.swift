@@ -16,7 +16,8 @@ struct GroupOffsetsTests {
     private func make(interval: Duration = .seconds(5)) -> GroupOffsets {
         var logger = Logger(label: "test")
         logger.logLevel = .critical
-        let (told, failures) = (told, failures)
+        let told = told
+        let failures = failures
         return GroupOffsets(interval: interval, clocks: .system, logger: logger, on: QueueExecutor.tests) {
             offsets throws(KafkaError) in
             let fails = failures.use { failures in

@@ -11,7 +11,9 @@ import Testing
 @Suite(.timeLimit(.minutes(1))) struct HeartbeatsTests {
     /// A heartbeat proves only that the silo was alive when it was sent, because the commit may be slow.
     @Test func leaseStartsWhenHeartbeatIsSent() async throws {
-        let (log, clock, codec) = (MemoryLog(), TestClock(), MemoryCodec())
+        let log = MemoryLog()
+        let clock = TestClock()
+        let codec = MemoryCodec()
         var configuration = SiloConfiguration(nodeID: "n", generation: 1)
         configuration.clocks = clock.clocks
         configuration.heartbeatInterval = .seconds(600)

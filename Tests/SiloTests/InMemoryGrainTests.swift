@@ -281,7 +281,8 @@ import Testing
     }
 
     @Test func losingPartitionDropsStateAndFailsCalls() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         let first = try PartitionBench(log: log, codec: codec, grains: InMemoryGrainTests.grains)
         let gate = OneShot<Void>()
         Desk.stop.use { $0["moved"] = { await gate.value() } }

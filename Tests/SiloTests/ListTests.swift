@@ -65,7 +65,8 @@ import Testing
     }
 
     @Test func standbyReplicatesListAndTakesOver() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         let standby = try PartitionBench(
             log: log, codec: codec, grains: [Diary.self], nodeID: "silo-2", isAssigned: false)
         try await standby.serve { (standby: PartitionBench) async throws in
@@ -82,7 +83,8 @@ import Testing
     }
 
     @Test func elementsArePagedAndSurviveRestart() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         try await makeBench(log, codec).serve { bench in
             let diary = try diary(bench)
             for day in 0..<25 {
@@ -93,7 +95,8 @@ import Testing
         let all = (0..<25).flatMap { ["\($0)a", "\($0)b"] }
         try await makeBench(log, codec).serve { bench in
             let diary = try diary(bench)
-            var (read, next): ([String], Int?) = ([], 0)
+            var read: [String] = []
+            var next: Int? = 0
             while let first = next {
                 let page = try await diary.elements(of: Diary.days, from: first, limit: 7).page
                 #expect(page.count == 50 && page.first == first)
@@ -123,7 +126,8 @@ import Testing
     }
 
     @Test func listIsDeletedWithGrain() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         let bench = try makeBench(log, codec)
         try await bench.serve { bench in
             let diary = try diary(bench)
@@ -147,7 +151,8 @@ import Testing
 
     /// The silo crashes after the commit that deletes the grain, but before the commits that delete its elements.
     @Test func nextOwnerDeletesOrphanedElements() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         try await makeBench(log, codec).serve { bench in
             _ = try await diary(bench).send(Diary.Write(texts: ["a", "b"]))
         }

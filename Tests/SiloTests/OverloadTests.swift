@@ -11,7 +11,8 @@ import Testing
 /// Tests that large replies and slow turns do not cause other callers to lose work.
 @Suite(.timeLimit(.minutes(1))) struct OverloadTests {
     @Test func largeRepliesAreSpreadOverRecordsThatKafkaAccepts() throws {
-        let (limits, now) = (GrainLimits(), Timestamp(millisecondsSinceEpoch: 1))
+        let limits = GrainLimits()
+        let now = Timestamp(millisecondsSinceEpoch: 1)
         let grain = try GrainID(type: "counter", key: "c")
         let large = Bytes(repeating: 7, count: 700_000)
         var log = ReplyLog()

@@ -72,7 +72,8 @@ import Testing
     }
 
     @Test func partitionBecomesStandbyWhenFencedByNewOwner() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         let isReleased = Locked(false)
         let first = try PartitionBench(
             log: log, codec: codec, nodeID: "silo-1",
@@ -94,7 +95,8 @@ import Testing
     }
 
     @Test func newerProcessWithSameNameStopsPartition() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         let first = try PartitionBench(log: log, codec: codec, generation: 1)
         try await first.serve { (first: PartitionBench) async throws in
             try await first.idle()
@@ -109,7 +111,8 @@ import Testing
     }
 
     @Test func standbyTakesOverWhenAssigned() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         let owner = try PartitionBench(log: log, codec: codec, nodeID: "silo-1")
         let standby = try PartitionBench(log: log, codec: codec, nodeID: "silo-2", isAssigned: false)
         try await standby.serve { (standby: PartitionBench) async throws in
@@ -125,7 +128,8 @@ import Testing
     }
 
     @Test func assignmentWithdrawnBeforeTakeoverHasNoEffect() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         let owner = try PartitionBench(log: log, codec: codec, nodeID: "silo-1")
         let assigned = try PartitionBench(
             log: log, codec: codec, nodeID: "silo-2", succession: TestOwnerFencing { _ in nil })
@@ -320,7 +324,8 @@ import Testing
     }
 
     @Test func takeoverWaitsForPreviousOwnersLease() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         let first = try PartitionBench(log: log, codec: codec, nodeID: "silo-1")
         try await first.serve { (first: PartitionBench) async throws in
             _ = try await first.grain("a").send(Add(amount: 1))
@@ -339,7 +344,8 @@ import Testing
     }
 
     @Test func restoreGoesBeyondControlMarkers() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         let lifeTwo = try PartitionBench(log: log, codec: codec)
         try await lifeTwo.serve { bench in
             _ = try await bench.grain("a").send(Add(amount: 1))
@@ -353,7 +359,8 @@ import Testing
     }
 
     @Test func inputsResumeAtTheRecordedOffsets() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         let first = try PartitionBench(log: log, codec: codec)
         for _ in 0..<5 { try first.order("add 1", key: "a") }
         try await first.serveUntilIdle()
@@ -366,7 +373,8 @@ import Testing
     }
 
     @Test func missingInputOffsetsStopPartition() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         let first = try PartitionBench(log: log, codec: codec)
         for _ in 0..<5 { try first.order("add 1", key: "a") }
         try await first.serveUntilIdle()
@@ -421,7 +429,8 @@ import Testing
     }
 
     @Test func unreadableStateIsQuarantinedAndNeverOverwritten() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         let first = try PartitionBench(log: log, codec: codec)
         try first.order("add 1", key: "a")
         try await first.serveUntilIdle()
@@ -450,7 +459,8 @@ import Testing
     private func bench(_ bench: PartitionBench) throws -> [DeadLetter] { try bench.deadLetters }
 
     @Test func unknownGrainTypesArePreserved() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         let now = Timestamp(millisecondsSinceEpoch: 0)
         let stranger = GrainStateRecord(
             version: 1, committedAt: now, codec: .json, state: Bytes("{}".utf8),

@@ -100,7 +100,8 @@ import Testing
             }
             changelog += transaction.records.filter { $0.topic == Topics.state }
             state.apply(output, fired: batch.timers)
-            (model, replies) = (next, nextReplies)
+            model = next
+            replies = nextReplies
             for (call, reply) in output.replies {
                 let value = try MessageCoding.decode(Int.self, from: reply)
                 try requireEqual(

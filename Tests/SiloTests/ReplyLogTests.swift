@@ -20,7 +20,9 @@ import Testing
 
     /// An invoice payment is retried after 15 seconds and 1,302 other deposits.
     @Test func callerChosenIDIsDeduplicatedAfterManyRequests() async throws {
-        let (log, codec, clock) = (MemoryLog(), MemoryCodec(), TestClock())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
+        let clock = TestClock()
         let first = try PartitionBench(log: log, codec: codec, clock: clock)
         try await first.serve { bench in
             let ada = try bench.grain("ada")
@@ -74,7 +76,9 @@ import Testing
     /// New pages reuse the keys of expired pages, so the compacted changelog holds only as many pages as are live at
     /// one time.
     @Test func changelogKeyCountIsBounded() async throws {
-        let (log, codec, clock) = (MemoryLog(), MemoryCodec(), TestClock())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
+        let clock = TestClock()
         for round in 0..<2 {
             let bench = try PartitionBench(log: log, codec: codec, clock: clock)
             try await bench.serve { (bench: PartitionBench) async throws in
@@ -94,7 +98,9 @@ import Testing
 
     /// A generated ID is stored only while its call can be retried. After that, the ID is rejected.
     @Test func generatedIDExpiresQuicklyAndIsNeverAppliedTwice() async throws {
-        let (log, codec, clock) = (MemoryLog(), MemoryCodec(), TestClock())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
+        let clock = TestClock()
         let first = try PartitionBench(log: log, codec: codec, clock: clock)
         let id = generatedID(first, 1)
         let older = GeneratedRequestID.make(callEnds: clock.wall.advanced(by: .seconds(9)), random: (0, 7))
@@ -161,7 +167,8 @@ import Testing
 
     /// Without the page, the partition could apply a request twice.
     @Test func aDamagedPageStopsThePartition() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         let first = try PartitionBench(log: log, codec: codec)
         try await first.serve { bench in _ = try await bench.grain("a").send(Add(amount: 1), requestID: "r") }
         let key = ChangelogKey.replies(place: 0, .chosen)

@@ -33,7 +33,8 @@ import Testing
     @Test func partitionsAreDistributedAndAnySiloRoutesCalls() async throws {
         try await LocalCluster.run { cluster in
             let group = SiloGroup(cluster)
-            let (first, second) = (try group.makeSilo("silo-1"), try group.makeSilo("silo-2"))
+            let first = try group.makeSilo("silo-1")
+            let second = try group.makeSilo("silo-2")
             try await group.serve("silo-1", first) {
                 await first.waitUntilReady()
                 #expect(serving(first) == [Set(0..<8)], "the only silo owns every partition")
@@ -81,7 +82,8 @@ import Testing
     @Test func silosAreStandbysForPartitionsTheyDoNotOwn() async throws {
         try await LocalCluster.run { cluster in
             let group = SiloGroup(cluster)
-            let (first, second) = (try group.makeSilo("silo-1"), try group.makeSilo("silo-2"))
+            let first = try group.makeSilo("silo-1")
+            let second = try group.makeSilo("silo-2")
             try await group.serve("silo-1", first) {
                 try await group.serve("silo-2", second) {
                     try await eventually("each silo follows the other's partitions") {
@@ -98,7 +100,8 @@ import Testing
     @Test func notAllSilosCanBeDrained() async throws {
         try await LocalCluster.run { cluster in
             let group = SiloGroup(cluster)
-            let (first, second) = (try group.makeSilo("silo-1"), try group.makeSilo("silo-2"))
+            let first = try group.makeSilo("silo-1")
+            let second = try group.makeSilo("silo-2")
             try await group.serve("silo-1", first) {
                 try await group.serve("silo-2", second) {
                     try await eventually("the partitions are spread") {
@@ -129,7 +132,8 @@ import Testing
     @Test func aSplitGossipNetworkMovesNothing() async throws {
         try await LocalCluster.run { cluster in
             let group = SiloGroup(cluster)
-            let (first, second) = (try group.makeSilo("silo-1"), try group.makeSilo("silo-2"))
+            let first = try group.makeSilo("silo-1")
+            let second = try group.makeSilo("silo-2")
             try await group.serve("silo-1", first) {
                 try await group.serve("silo-2", second) {
                     try await eventually("the partitions are spread") {

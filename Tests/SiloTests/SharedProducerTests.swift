@@ -20,7 +20,8 @@ import Testing
         init(linger: Duration = .zero) {
             var logger = Logger(label: "test")
             logger.logLevel = .critical
-            let (log, committed) = (log, committed)
+            let log = log
+            let committed = committed
             producer = SharedProducer(
                 logger: logger, on: QueueExecutor.tests, linger: linger,
                 didCommit: { batch in committed.use { $0.append(batch) } }
@@ -100,7 +101,9 @@ import Testing
 
     @Test func smallTransactionWaitsForBusyPartition() async throws {
         try await Bench(linger: .seconds(600)).run { bench in
-            let (quick, slow, idle) = (try await bench.sink(), try await bench.sink(), try await bench.sink())
+            let quick = try await bench.sink()
+            let slow = try await bench.sink()
+            let idle = try await bench.sink()
             bench.producer.use { _ in for sink in [slow, idle] { sink.announce(isBusy: true) } }
             async let first: Void = quick.commit(bench.batch(0))
             async let second: Void = slow.commit(bench.batch(1))
@@ -115,7 +118,8 @@ import Testing
     @Test(arguments: [(Duration.milliseconds(10), 1), (.seconds(600), 100)])
     func slowTurnDelaysOnlySmallTransactionsBriefly(linger: Duration, records: Int) async throws {
         try await Bench(linger: linger).run { bench in
-            let (quick, stuck) = (try await bench.sink(), try await bench.sink())
+            let quick = try await bench.sink()
+            let stuck = try await bench.sink()
             bench.producer.use { _ in stuck.announce(isBusy: true) }
             try await quick.commit(.merged(Array(repeating: bench.batch(0), count: records)))
             #expect(bench.log.commits.map(\.records.count) == [records])
@@ -159,7 +163,8 @@ import Testing
 
     @Test func unknownOutcomeEndsEpochForAllPartitions() async throws {
         try await Bench().run { bench in
-            let (one, two) = (try await bench.sink(), try await bench.sink())
+            let one = try await bench.sink()
+            let two = try await bench.sink()
             bench.log.inject(.commitThenUnknown)
             await expect(.outcomeUnknown) { try await one.commit(bench.batch(1)) }
             await expect(.fenced, "the sink is still in the old epoch") { try await two.commit(bench.batch(2)) }
@@ -175,7 +180,8 @@ import Testing
 
     @Test func fencingEndsEpochAndFailsQueuedBatches() async throws {
         try await Bench().run { bench in
-            let (one, two) = (try await bench.sink(), try await bench.sink())
+            let one = try await bench.sink()
+            let two = try await bench.sink()
             bench.log.blockCommits(true)
             async let first = kind { try await one.commit(bench.batch(0)) }
             try await eventually("a transaction has begun") { bench.log.blockedCommits == 1 }
@@ -191,7 +197,8 @@ import Testing
 
     @Test func reportsCommittedBatchesWithOffsets() async throws {
         try await Bench().run { bench in
-            let (one, two) = (try await bench.sink(), try await bench.sink())
+            let one = try await bench.sink()
+            let two = try await bench.sink()
             try await one.commit(bench.batch(1, offset: 10))
             try await two.commit(bench.batch(2, offset: 20))
             #expect(bench.committed.value.map(\.offsets) == [[place(1): 10], [place(2): 20]])
@@ -232,7 +239,9 @@ import Testing
     }
 
     @Test func supersededProducerDoesNotFinishOpeningEpoch() async throws {
-        let (log, isOpening, isHeard) = (MemoryLog(), OneShot<Void>(), OneShot<Void>())
+        let log = MemoryLog()
+        let isOpening = OneShot<Void>()
+        let isHeard = OneShot<Void>()
         let producer = SharedProducer(logger: Logger(label: "test"), on: QueueExecutor.tests) {
             isOpening.resolve(())
             await isHeard.value()

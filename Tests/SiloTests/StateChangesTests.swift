@@ -11,7 +11,8 @@ import Testing
 /// Tests schema evolution of stored grain state: added, removed and retyped properties.
 @Suite(.timeLimit(.minutes(1))) struct StateChangesTests {
     @Test func oldAndNewVersionsShareState() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         func bench(_ grain: any Grain.Type, _ node: String) throws -> PartitionBench {
             try PartitionBench(log: log, codec: codec, grains: [grain], nodeID: node)
         }
@@ -34,7 +35,8 @@ import Testing
     }
 
     @Test func errorNamesPropertyWhoseTypeChanged() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         let first = try PartitionBench(log: log, codec: codec, grains: [OldAccount.self])
         try await first.serve { _ = try await $0.account(OldAccount.self).send(Add(amount: 5)) }
         let second = try PartitionBench(log: log, codec: codec, grains: [WrittenAccount.self], nodeID: "silo-2")
@@ -118,7 +120,9 @@ import Testing
         var new: String
 
         init(_ old: String, _ turn: @escaping @Sendable (inout Ledger) -> Void, _ new: String) {
-            (self.old, self.turn, self.new) = (old, turn, new)
+            self.old = old
+            self.turn = turn
+            self.new = new
         }
     }
 }

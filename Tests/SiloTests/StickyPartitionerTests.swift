@@ -27,7 +27,8 @@ import Testing
     }
 
     @Test func tasksAreDistributedSinglyAtALowRate() {
-        var (spread, batch) = (partitioner(16, singlesPerSecond: 8), records(16))
+        var spread = partitioner(16, singlesPerSecond: 8)
+        var batch = records(16)
         let start = ContinuousClock.now
         spread.place(&batch, at: start)
         #expect(Set(batch.prefix(8).map(\.partition)).count == 8)
@@ -37,7 +38,8 @@ import Testing
     }
 
     @Test func externalTopicsArePartitionedByKey() {
-        var (spread, batch) = (partitioner(16), records(20, topic: "orders"))
+        var spread = partitioner(16)
+        var batch = records(20, topic: "orders")
         spread.place(&batch, at: .now)
         #expect(batch.map(\.partition) == batch.map { partition(forKey: $0.key ?? [], count: 3) })
     }

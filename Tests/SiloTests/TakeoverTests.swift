@@ -21,7 +21,8 @@ import Testing
     }
 
     @Test func gracefulReleaseNeedsNoFencing() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         try await PartitionBench(log: log, codec: codec, nodeID: "silo-1").serve { bench in
             _ = try await bench.grain("a").send(Add(amount: 1))
         }
@@ -36,7 +37,8 @@ import Testing
     }
 
     @Test func staleClaimsAreFencedBeforeReadingEndOffset() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         // Two silos crashed and left their claims behind, one of them while it was still claiming.
         for silo in ["silo-1", "silo-3"] {
             let claim = PartitionClaim(
@@ -285,7 +287,9 @@ import Testing
     /// any step may be delayed. Each order must be applied exactly once.
     @Test(arguments: 1...12)
     func competingOwnersApplyOrdersExactlyOnce(seed: UInt64) async throws {
-        let (log, codec, clock) = (MemoryLog(), MemoryCodec(), TestClock())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
+        let clock = TestClock()
         let random = Locked(SeededGenerator(seed: seed))
         log.setOperationHook {
             for _ in 0..<random.use({ Int.random(in: 0...6, using: &$0) }) { await Task.yield() }

@@ -104,7 +104,8 @@ import Testing
     }
 
     @Test func abortsAndRestartsCauseNoDuplicates() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         for round in 1...6 {
             let bench = try makeBench(log: log, codec: codec)
             try bench.order("add 1 kept-sum", key: "kept")

@@ -135,7 +135,8 @@ import Testing
         }
         try await silo.serve {
             await silo.waitUntilReady()
-            let (before, start) = (pauses.value, ContinuousClock.now)
+            let before = pauses.value
+            let start = ContinuousClock.now
             try await eventually("three seconds have passed") { ContinuousClock.now - start > .seconds(3) }
             // Constant ticking would sleep 150 times. Each of the 15 heartbeats causes one sleep of its own and two in
             // the time keeper.

@@ -160,7 +160,9 @@ import Testing
     }
 
     @Test func remindersFireOnceAndSurviveRestarts() async throws {
-        let (log, codec, clock) = (MemoryLog(), MemoryCodec(), TestClock())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
+        let clock = TestClock()
         let first = try PartitionBench(log: log, codec: codec, clock: clock)
         try first.order("ring 60000", key: "timed")
         try first.order("ring 60000", key: "silenced")
@@ -195,7 +197,9 @@ import Testing
     }
 
     @Test func turnTimeIsMonotonic() async throws {
-        let (log, codec, clock) = (MemoryLog(), MemoryCodec(), TestClock())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
+        let clock = TestClock()
         let first = try PartitionBench(log: log, codec: codec, clock: clock)
         try first.order("add 1", key: "a")
         try await first.serveUntilIdle()
@@ -213,7 +217,9 @@ import Testing
 
     /// If a previous owner's clock was ahead, reminders must not stall until this silo's clock catches up.
     @Test func remindersFireWhileClockIsBehind() async throws {
-        let (log, codec, clock) = (MemoryLog(), MemoryCodec(), TestClock())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
+        let clock = TestClock()
         let first = try PartitionBench(log: log, codec: codec, clock: clock)
         try first.order("add 1", key: "a")
         try await first.serveUntilIdle()

@@ -20,7 +20,9 @@ import Testing
 
     /// The previous process left a heartbeat and a claim with a higher generation than this process has.
     @Test func predecessorWithFastClockDoesNotSupersedeSilo() async throws {
-        let (log, codec, recorder) = (MemoryLog(), MemoryCodec(), LogRecorder())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
+        let recorder = LogRecorder()
         log.append(try heartbeat(generation: 9, codec))
         let claim = PartitionClaim(
             silo: "silo-1", generation: 9, transactionalId: "orchestra.silo.silo-1",
@@ -43,7 +45,9 @@ import Testing
 
     /// Otherwise two processes with the same name would fence each other forever.
     @Test func supersededProcessDoesNotReinitializeProducer() async throws {
-        let (log, codec, recorder) = (MemoryLog(), MemoryCodec(), LogRecorder())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
+        let recorder = LogRecorder()
         let silo = try Silo.inMemory(log, codec: codec, logger: recorder.logger)
         try await silo.serve {
             await silo.waitUntilReady()
@@ -67,7 +71,8 @@ import Testing
 
     /// Starting the newer process fences the older one, which does not notice until its next heartbeat.
     @Test func fencedPredecessorDoesNotServeStaleReads() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         let elder = try Silo.inMemory(log, codec: codec) { $0.heartbeatInterval = .seconds(1) }
         let younger = try Silo.inMemory(log, codec: codec, generation: 2)
         try await elder.serve {
@@ -85,7 +90,8 @@ import Testing
 
     /// Without that claim, a third silo would not know which lease to wait for.
     @Test func siloStoppedDuringTakeoverKeepsPredecessorsClaim() async throws {
-        let (log, codec) = (MemoryLog(), MemoryCodec())
+        let log = MemoryLog()
+        let codec = MemoryCodec()
         let claim = PartitionClaim(
             silo: "silo-1", generation: 1, transactionalId: "orchestra.silo.silo-1",
             claimedAt: Timestamp(millisecondsSinceEpoch: 0))
@@ -102,7 +108,8 @@ import Testing
 
     /// Otherwise every suspension would resume through an extra thread hop.
     @Test func theTasksOfASiloPreferItsExecutor() async throws {
-        let (log, preferred) = (MemoryLog(), Locked<[UnownedTaskExecutor?]>([]))
+        let log = MemoryLog()
+        let preferred = Locked<[UnownedTaskExecutor?]>([])
         // The log calls this hook during each commit.
         log.setPoison { _ in
             preferred.use { $0.append(withUnsafeCurrentTask { $0?.unownedTaskExecutor }) }

@@ -44,7 +44,8 @@ import Testing
         try desk.start(Payment())
         try await desk.serve { desk in
             try await desk.until { $0.waiting == ["pay"] }
-            let (calls, failures) = (TestCalls(), Locked(1))
+            let calls = TestCalls()
+            let failures = Locked(1)
             calls.add(desk.bench.runtime, of: 0, desk.bench.partitioner)
             calls.before { _ throws(OrchestraError) in
                 let isLost = failures.use { failures in
@@ -210,7 +211,9 @@ import Testing
         try desk.start(workflow)
         try await desk.serve { try await $0.until { $0.waiting.first == "pay" } }
         try desk.answer("w/0", "paid")
-        let (log, codec, clock) = (desk.bench.log, desk.bench.codec, desk.bench.clock)
+        let log = desk.bench.log
+        let codec = desk.bench.codec
+        let clock = desk.bench.clock
         let last = log.records(Topics.state).last { $0.key == ChangelogKey.progress.bytes }
         var progress = try codec.read(PartitionProgress.self, last)
         progress.suspects = [
@@ -357,7 +360,8 @@ import Testing
         #expect(partition.countCrashes(succession) == 2)
 
         var own = claim
-        (own.silo, own.crashCount) = ("silo-2", 2)
+        own.silo = "silo-2"
+        own.crashCount = 2
         partition.state.restore(.claim(silo: "silo-2", own, offset: 2))
         var restored = partition.takeState()
         restored.finishRestore()

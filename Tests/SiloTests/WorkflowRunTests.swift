@@ -308,7 +308,8 @@ import Testing
 
     /// The code between any two steps is fast, so the replays do not count as blocking a thread.
     @Test func longReplaysDoNotAddThreads() async throws {
-        let (threads, count) = (WorkflowThreads(), Locked(0))
+        let threads = WorkflowThreads()
+        let count = Locked(0)
         for _ in 0..<4 {
             let run = Self.replay(steps: 20, on: threads) {
                 Self.markThread(count)
@@ -330,7 +331,9 @@ import Testing
 
     /// Each blocking function occupies a thread for a tenth of a second.
     @Test func turnsHavePriorityOverBlockingFunctions() async throws {
-        let (threads, begun, gate) = (WorkflowThreads(), Locked(0), DispatchSemaphore(value: 0))
+        let threads = WorkflowThreads()
+        let begun = Locked(0)
+        let gate = DispatchSemaphore(value: 0)
         let runs = (0..<40).map { _ in
             Self.replay(steps: 1, on: threads) {
                 begun.use { $0 += 1 }
@@ -344,7 +347,8 @@ import Testing
     }
 
     @Test func idleThreadRunsWorkQueuedByBusyThread() async {
-        let (threads, done) = (WorkflowThreads(), DispatchSemaphore(value: 0))
+        let threads = WorkflowThreads()
+        let done = DispatchSemaphore(value: 0)
         // Wait until the other thread is asleep.
         try? await Task(executorPreference: threads) { try await Task.sleep(for: .milliseconds(50)) }.value
         let leaveAndWait: @Sendable () -> Bool = {

@@ -54,7 +54,8 @@ import Testing
     @Test func deletedGrainIsDueUntilItsPagesAreDeleted() throws {
         let store = try open()
         try write(["a": put("state", page: "elements")], to: store)
-        var (deletion, cleanup) = (GrainWrite(), GrainWrite())
+        var deletion = GrainWrite()
+        var cleanup = GrainWrite()
         deletion.record = .delete
         cleanup.pages.updateValue(nil, forKey: PageKey(list: journal, first: 0))
         try write(["a": deletion], to: store)
@@ -68,10 +69,12 @@ import Testing
         let store = try open()
         try write(
             Dictionary(uniqueKeysWithValues: (0..<25).map { ("g\($0)", put("", due: $0 < 20 ? 5 : 9)) }), to: store)
-        var (found, cursor): ([GrainID], TimerCursor?) = ([], TimerCursor(due: time(.min)))
+        var found: [GrainID] = []
+        var cursor: TimerCursor? = TimerCursor(due: time(.min))
         while let position = cursor, position.due <= time(5) {
             let page = try store.grains(dueBy: time(5), from: position, limit: 3)
-            (found, cursor) = (found + page.due, page.next)
+            found = found + page.due
+            cursor = page.next
         }
         #expect(found.count == 20 && Set(found).count == 20)
         #expect(cursor?.due == time(9))
@@ -86,7 +89,8 @@ import Testing
             return put("", listing: listing)
         }
         func keys(_ attributes: [String: String]) throws -> [String] {
-            var (filter, keys): (ListingFilter, [String]) = (ListingFilter(type: "workflow"), [])
+            var filter: ListingFilter = ListingFilter(type: "workflow")
+            var keys: [String] = []
             filter.attributes = attributes
             try store.search(filter) { grain, _ in
                 keys.append(grain.key)
@@ -114,7 +118,8 @@ import Testing
         }
         try write(Dictionary(uniqueKeysWithValues: grains), to: store)
         func keys(_ narrow: (inout ListingFilter) -> Void) throws -> [String] {
-            var (filter, keys): (ListingFilter, [String]) = (ListingFilter(type: "workflow"), [])
+            var filter: ListingFilter = ListingFilter(type: "workflow")
+            var keys: [String] = []
             filter.attributes = ["region": "r0"]
             narrow(&filter)
             try store.search(filter) { grain, _ in

@@ -76,7 +76,8 @@ import Testing
 
     /// The files may be on an unresponsive mount.
     @Test func reloadDoesNotBlockConnections() throws {
-        let (isReading, mayContinue) = (DispatchSemaphore(value: 0), DispatchSemaphore(value: 0))
+        let isReading = DispatchSemaphore(value: 0)
+        let mayContinue = DispatchSemaphore(value: 0)
         let readings = Mutex(0)
         let contexts = try RenewedContexts(interval: .milliseconds(1)) { () throws(TLSError) in
             let number = readings.withLock { readings in

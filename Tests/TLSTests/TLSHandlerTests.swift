@@ -69,7 +69,8 @@ import Testing
     private func withNodes(
         client files: CertificateFiles = Certificates.cluster, _ body: (_ client: Node, _ server: Node) throws -> Void
     ) throws {
-        let (client, server) = (try Node(.client, files), try Node(.server))
+        let client = try Node(.client, files)
+        let server = try Node(.server)
         try client.activate()
         try server.activate()
         try body(client, server)
@@ -89,7 +90,8 @@ import Testing
 
     @Test func writesWaitForTheHandshake() throws {
         try withNodes { client, server in
-            let (first, second) = (client.write("one, "), client.write("two"))
+            let first = client.write("one, ")
+            let second = client.write("two")
             let reply = server.write("three")
             #expect(state(of: first, on: client) == nil)
             try exchange(client, server)

@@ -20,7 +20,8 @@ import Testing
 
     @Test func acceptsInputOneByteAtATime() throws {
         let pair = try SessionPair()
-        var (isClientDone, isServerDone) = (try pair.client.performHandshake(), false)
+        var isClientDone = try pair.client.performHandshake()
+        var isServerDone = false
         for _ in 0..<4 {
             var flight = pair.client.takeOutput(allocator: allocator) ?? ByteBuffer()
             while let byte = flight.readSlice(length: 1) {

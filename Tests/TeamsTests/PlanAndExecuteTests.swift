@@ -80,7 +80,8 @@ private let done = #"Here it is: {"tasks": [], "answer": "done"}"#
         (plan(), "neither tasks nor an answer"),
     ])
     func invalidPlanGoesBackWithTheReason(_ invalid: String, _ reason: String) async throws {
-        let (script, team) = (Script(invalid, done), Team("t", .planAndExecute(members)))
+        let script = Script(invalid, done)
+        let team = Team("t", .planAndExecute(members))
         #expect(try await TestCluster(agents: [team.agent], model: script.model).run(team).result() == "done")
         #expect(script.prompts[1].contains(reason))
     }
@@ -95,7 +96,8 @@ private let done = #"Here it is: {"tasks": [], "answer": "done"}"#
     }
 
     @Test func managerThatNeverAnswersFailsTheTeam() async throws {
-        let (script, team) = (Script(plan("x a go")), Team("t", .planAndExecute(members, maxReplans: 1)))
+        let script = Script(plan("x a go"))
+        let team = Team("t", .planAndExecute(members, maxReplans: 1))
         let cluster = try await TestCluster(agents: [team.agent], model: script.model)
         let run = try await cluster.run(team)
         await #expect(throws: OrchestraError.self) { try await run.result() }

@@ -84,10 +84,9 @@ extension TestCluster {
 
     @Test func concurrentTeamToleratesAFailure() async throws {
         let broken = Agent("broken") { _ in throw OrchestraError(.invalidArgument, "no") }
-        let (plain, summarized, hopeless) = (
-            Team("plain", .concurrent([a, b])), Team("summarized", .concurrent([broken, a], summarizer: c)),
-            Team("hopeless", .concurrent([broken]))
-        )
+        let plain = Team("plain", .concurrent([a, b]))
+        let summarized = Team("summarized", .concurrent([broken, a], summarizer: c))
+        let hopeless = Team("hopeless", .concurrent([broken]))
         let cluster = try await TestCluster(agents: [plain.agent, summarized.agent, hopeless.agent], model: echo)
         #expect(try await cluster.run(plain).result() == "a: a(task)\n\nb: b(task)")
         let run = try await cluster.run(summarized)
@@ -151,7 +150,8 @@ extension TestCluster {
         let team = Team(
             "outer", .sequential([Team("inner", .sequential([member("finder", tools: [.tool(Lookup.self)])])), a]))
         let cluster = try await TestCluster(agents: [team.agent], model: model)
-        let (events, chat) = (Events(), try await cluster.client.conversation("chat", with: "outer"))
+        let events = Events()
+        let chat = try await cluster.client.conversation("chat", with: "outer")
         _ = try await chat.send("go") { events.add($0) }
         #expect(
             events.all == [

@@ -46,7 +46,8 @@ import Testing
 
     @Test func admitsMatchingSecret() async throws {
         let secret = "the secret of both nodes"
-        let (a, b) = (try TestNode("a", secret: secret), try TestNode("b", secret: secret))
+        let a = try TestNode("a", secret: secret)
+        let b = try TestNode("b", secret: secret)
         try await withNodes([a, b]) {
             a.send("hello", to: b)
             try await eventually("the message arrives") { b.messages == ["a: hello"] }
@@ -80,7 +81,8 @@ import Testing
         try await withFolder { folder in
             let tls = try TLSFiles(Certificates.cluster(in: folder))
             let secret = "and a secret on top of it"
-            let (a, b) = (try TestNode("a", secret: secret, tls: tls), try TestNode("b", secret: secret, tls: tls))
+            let a = try TestNode("a", secret: secret, tls: tls)
+            let b = try TestNode("b", secret: secret, tls: tls)
             try await withNodes([a, b]) {
                 let text = String(repeating: "large ", count: 200_000)
                 a.send(text, to: b, .bulk)
@@ -104,7 +106,8 @@ import Testing
     @Test func plaintextNodeRejectsTLSPeer() async throws {
         try await withFolder { folder in
             let tls = try TLSFiles(Certificates.cluster(in: folder))
-            let (a, b) = (try TestNode("a", tls: tls), try TestNode("b"))
+            let a = try TestNode("a", tls: tls)
+            let b = try TestNode("b")
             try await withNodes([a, b]) {
                 a.send("hello", to: b)
                 try await eventually("a's dial fails") { !a.failures.isEmpty }
@@ -119,7 +122,8 @@ import Testing
             for files in [Certificates.stranger, Certificates.distrustful] {
                 let bad = try TLSFiles(files(folder))
                 for (first, second) in [(good, bad), (bad, good)] {
-                    let (a, b) = (try TestNode("a", tls: first), try TestNode("b", tls: second))
+                    let a = try TestNode("a", tls: first)
+                    let b = try TestNode("b", tls: second)
                     try await withNodes([a, b]) {
                         a.send("hello", to: b)
                         try await eventually("a fails") { !a.failures.isEmpty }
@@ -144,7 +148,8 @@ import Testing
                     TestNode("b-1", tls: first), TestNode("b-2", tls: second), .wrongCertificate,
                     logging: "URI:orchestra://silo/b-")
             }
-            let (a, b) = (try TestNode("a-1", tls: narrow), try TestNode("b", tls: files))
+            let a = try TestNode("a-1", tls: narrow)
+            let b = try TestNode("b", tls: files)
             try await withNodes([a, b]) {
                 a.send("hello", to: b)
                 try await eventually("the node that the certificate names is admitted") { b.messages == ["a-1: hello"] }
@@ -155,9 +160,8 @@ import Testing
     @Test func rejectsExpiredCertificate() async throws {
         try await withFolder { folder in
             let files = try TLSFiles(Certificates.cluster(in: folder))
-            let (a, b) = (
-                try TestNode("a", tls: TLSFiles(Certificates.expired(in: folder))), try TestNode("b", tls: files)
-            )
+            let a = try TestNode("a", tls: TLSFiles(Certificates.expired(in: folder)))
+            let b = try TestNode("b", tls: files)
             try await withNodes([a, b]) {
                 a.send("hello", to: b)
                 try await eventually("a fails") { !a.failures.isEmpty }
@@ -170,7 +174,8 @@ import Testing
     /// Each probe opens a new connection, so the test can check both directions.
     @Test func reloadsRenewedCertificateWithoutRestart() async throws {
         try await withFolder { folder in
-            let (old, renewed) = (try Certificates.expired(in: folder), try Certificates.cluster(in: folder))
+            let old = try Certificates.expired(in: folder)
+            let renewed = try Certificates.cluster(in: folder)
             var limits = TransportLimits()
             limits.certificateInterval = .milliseconds(5)
             let a = try TestNode("a", tls: TLSFiles(old), limits: limits)
@@ -208,9 +213,11 @@ import Testing
         var limits = TransportLimits()
         limits.maximumPendingHandshakes = 64
         let secret = "the secret of the members"
-        let (a, b) = (try TestNode("a", secret: secret, limits: limits), try TestNode("b", secret: secret))
+        let a = try TestNode("a", secret: secret, limits: limits)
+        let b = try TestNode("b", secret: secret)
         let late = try TestNode("late", secret: secret)
-        let (floodSize, start) = (10_000, ContinuousClock.now)
+        let floodSize = 10_000
+        let start = ContinuousClock.now
         try await withNodes([a, b, late]) {
             b.send("before", to: a)
             try await eventually("b is connected") { a.connected == ["b"] }

@@ -22,7 +22,8 @@ import Testing
 
     /// Gossip shares the event loop, so a busy executor must not starve the sockets.
     @Test func busyExecutorDoesNotStarveSockets() async throws {
-        let (isBusy, secondCallArrived) = (OneShot<Void>(), OneShot<Void>())
+        let isBusy = OneShot<Void>()
+        let secondCallArrived = OneShot<Void>()
         let handler = ScriptedHandler { request async throws(OrchestraError) in
             (request.payload == [1] ? isBusy : secondCallArrived).resolve(())
             let end = ContinuousClock.now + .seconds(3)

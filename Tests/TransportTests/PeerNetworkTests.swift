@@ -8,7 +8,8 @@ import Testing
 /// Tests gossip, probes and duplicate connections over real sockets.
 @Suite struct PeerNetworkTests {
     @Test func messagesGoBothWaysOverOneConnection() async throws {
-        let (a, b) = (try TestNode("a"), try TestNode("b"))
+        let a = try TestNode("a")
+        let b = try TestNode("b")
         try await withNodes([a, b]) {
             a.send("hello", to: b)
             try await eventually("b receives the message") { b.messages == ["a: hello"] }
@@ -23,7 +24,8 @@ import Testing
     @Test func simultaneousDialsEndInOneConnection() async throws {
         // In about 1 run in 100, one dial's proof is in transit when the other connection opens.
         for _ in 0..<60 {
-            let (a, b) = (try TestNode("a"), try TestNode("b"))
+            let a = try TestNode("a")
+            let b = try TestNode("b")
             try await withNodes([a, b]) {
                 a.send("from a", to: b)
                 b.send("from b", to: a)
@@ -39,7 +41,8 @@ import Testing
     }
 
     @Test func reachesNonListeningNodeOverItsOwnConnection() async throws {
-        let (client, silo) = (try TestNode("client", listens: false), try TestNode("silo"))
+        let client = try TestNode("client", listens: false)
+        let silo = try TestNode("silo")
         try await withNodes([client, silo]) {
             let toClient = Gossip.Target(nodeID: "client", address: nil)
             silo.network.gossip.send(ByteBuffer(string: "too early"), to: toClient)
@@ -55,7 +58,8 @@ import Testing
     /// 0.
     @Test func nonListeningNodeAdvertisesNoAddress() async throws {
         let advertise = HostAndPort(host: "127.0.0.1", port: 0)
-        let (client, silo) = (try TestNode("client", listens: false, advertise: advertise), try TestNode("silo"))
+        let client = try TestNode("client", listens: false, advertise: advertise)
+        let silo = try TestNode("silo")
         try await withNodes([client, silo]) {
             let reachable = try await client.network.advertisedAddress()
             #expect(reachable == nil)
@@ -86,7 +90,8 @@ import Testing
     }
 
     @Test func probeDistinguishesRefusedSilentAndAlive() async throws {
-        let (a, b) = (try TestNode("a"), try TestNode("b"))
+        let a = try TestNode("a")
+        let b = try TestNode("b")
         let silent = try await SilentListener()
         try await withNodes([a, b]) {
             a.send("first", to: b)
@@ -110,7 +115,8 @@ import Testing
     }
 
     @Test func reportsAndRetriesFailedDials() async throws {
-        let (a, b) = (try TestNode("a"), try TestNode("b"))
+        let a = try TestNode("a")
+        let b = try TestNode("b")
         try await b.start()
         let target = b.target
         await b.stop()
@@ -125,7 +131,8 @@ import Testing
 
     /// A new node reuses the address of a node whose failure has not been detected yet.
     @Test func redialsAddressThatTwoNodesShared() async throws {
-        let (a, b) = (try TestNode("a"), try TestNode("b"))
+        let a = try TestNode("a")
+        let b = try TestNode("b")
         try await withNodes([a, b]) {
             a.send("to b", to: b)
             // Send to the dead node while the dial to b is in progress.
@@ -148,7 +155,8 @@ import Testing
         limits.maximumGossipInputBytes = 1 << 20
         limits.maximumGossipBytes = 1 << 20
         limits.compressionThreshold = .max
-        let (a, b) = (try TestNode("a", limits: limits), try TestNode("b", limits: limits))
+        let a = try TestNode("a", limits: limits)
+        let b = try TestNode("b", limits: limits)
         try await a.start()
         try await b.start(reads: false)
         let message = ByteBuffer(repeating: 7, count: 100_000)
@@ -165,7 +173,8 @@ import Testing
     }
 
     @Test func largeMessagesAreCompressedAndArriveIntact() async throws {
-        let (a, b) = (try TestNode("a"), try TestNode("b"))
+        let a = try TestNode("a")
+        let b = try TestNode("b")
         try await withNodes([a, b]) {
             let text = String(repeating: "membership ", count: 100_000)
             a.send(text, to: b, .bulk)
@@ -177,10 +186,12 @@ import Testing
 
     /// Calls share the port with gossip, and one connection carries calls in both directions.
     @Test func callsGoBothWays() async throws {
-        let (a, b) = (try TestNode("a"), try TestNode("b"))
+        let a = try TestNode("a")
+        let b = try TestNode("b")
         let servers = [a, b].map { CallServer(network: $0.network, handler: ScriptedHandler.echo) }
         try await withNodes([a, b]) {
-            let (toB, toA) = (b.address, a.address)
+            let toB = b.address
+            let toA = a.address
             let clients = [
                 CallClient(network: a.network, peers: [toB]), CallClient(network: b.network, peers: [toA]),
             ]
@@ -205,7 +216,8 @@ import Testing
     @Test func concurrentLargeCallsInBothDirectionsDoNotDeadlock() async throws {
         var limits = TransportLimits()
         limits.compressionThreshold = .max
-        let (a, b) = (try TestNode("a", limits: limits), try TestNode("b", limits: limits))
+        let a = try TestNode("a", limits: limits)
+        let b = try TestNode("b", limits: limits)
         let servers = [a, b].map { CallServer(network: $0.network, handler: ScriptedHandler.echo) }
         try await withNodes([a, b]) {
             let clients = [
@@ -236,7 +248,8 @@ import Testing
     /// response.
     @Test func drainingNodeReceivesResponsesToItsOwnCalls() async throws {
         let gate = Gate()
-        let (a, b) = (try TestNode("a"), try TestNode("b"))
+        let a = try TestNode("a")
+        let b = try TestNode("b")
         try await withNodes([a, b]) {
             let servers = [
                 CallServer(network: a.network, handler: ScriptedHandler.echo),

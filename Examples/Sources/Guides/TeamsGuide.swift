@@ -51,7 +51,8 @@ struct Debate: Workflow {
     var request: AgentRequest
 
     func run(_ context: WorkflowContext) async throws -> String {
-        var (next, text) = (request, "")
+        var next = request
+        var text = ""
         for (turn, name) in ["author", "critic", "author"].enumerated() {
             let answer = try await context.consult(name, next, step: "turn \(turn)")
             guard !answer.isFailure else { throw OrchestraError(.agentFailed, answer.text) }

@@ -20,7 +20,8 @@ import Testing
         }
         try await cluster.advance(by: .zero)
         let carts = try (1...6).map { try cluster.client.grain(Cart.self, key: "ann \($0)") }
-        var (full, empty) = (0, 0)
+        var full = 0
+        var empty = 0
         for cart in carts {
             full += try await cart.query(Cart.Read()).value == ["vase"] ? 1 : 0
             let history = try await cart.elements(of: Cart.history).page.elements

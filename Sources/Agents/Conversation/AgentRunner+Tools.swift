@@ -69,7 +69,8 @@ extension AgentRunner {
             let id = task.id ?? (call.approval == nil ? nil : context.taskID)
             guard let effect = call.effect ?? id.map({ Effect.once(task.name, $0) }) else {
                 let toolContext = toolContext(nil)
-                let (text, notifications) = (try await call.run(toolContext), toolContext.notifications.take())
+                let text = try await call.run(toolContext)
+                let notifications = toolContext.notifications.take()
                 let citations = toolContext.citations.take()
                 return notifications.isEmpty && citations.isEmpty
                     ? .text(text) : .annotated(text, notifications, citations)
@@ -99,7 +100,8 @@ extension AgentTool {
     /// repeated, has one even if it names none.
     func reportedEffect(of call: Call) -> Effect? {
         guard call.effect != nil || runsOnce(call) else { return nil }
-        let (action, subject) = (call.effect?.action ?? name, call.effect?.subject ?? call.arguments)
+        let action = call.effect?.action ?? name
+        let subject = call.effect?.subject ?? call.arguments
         let effect = Effect.once(action.truncated(toBytes: 200), subject.truncated(toBytes: 500))
         return call.effect?.amount.map(effect.costing) ?? effect
     }

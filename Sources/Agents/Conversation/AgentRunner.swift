@@ -94,7 +94,8 @@ struct AgentRunner: Sendable {
     private func review(_ task: ReviewTask, _ context: AgentContext) async throws -> ReviewResult {
         var kernel = context.kernel
         kernel.middleware = middleware
-        var (history, decisions): ([MessageContent], [MiddlewareDecision]) = ([], [])
+        var history: [MessageContent] = []
+        var decisions: [MiddlewareDecision] = []
         for message in task.history {
             let outcome = try await kernel.review(task.stage, MiddlewareSubject(message))
             history.append(outcome.verdict == .proceed ? outcome.subject.content : "")
@@ -112,7 +113,8 @@ struct AgentRunner: Sendable {
         }
         let conversation = try await context.modelContext(task.count, task.entries, reviewsInput: reviewsInput)
         let requester = ModelRequester(self, limits.within(task.limits), context)
-        let (tools, messages) = (try await allTools(context), conversation.messages)
+        let tools = try await allTools(context)
+        let messages = conversation.messages
         let prompt = try await prompt(for: conversation.input, context)
         var request = ChatRequest(
             messages: [prompt.message] + messages, settings: settings,

@@ -62,7 +62,10 @@ public struct Conversation: Workflow, InternalProperties {
     public init(
         with agent: String, input: String? = nil, attachments: [Attachment]? = nil, history: [ChatMessage]? = nil
     ) {
-        (self.agent, self.input, self.attachments, self.history) = (agent, input, attachments, history)
+        self.agent = agent
+        self.input = input
+        self.attachments = attachments
+        self.history = history
     }
 
     /// The history that the model receives. A caller must not be able to inject instructions or tool results.
@@ -141,7 +144,9 @@ package struct ToolUse: Workflow {
     var arguments: String
 
     package init(_ tool: String, of agent: String, arguments: String) {
-        (self.tool, self.agent, self.arguments) = (tool, agent, arguments)
+        self.tool = tool
+        self.agent = agent
+        self.arguments = arguments
     }
 
     package func run(_ context: WorkflowContext) async throws -> String {

@@ -131,7 +131,8 @@ extension OrchestraClient {
         if let cache { cache.transcripts.store(found, of: cache.run) }
         for discardedRange in found.compactMap(\.discardedRange) {
             for index in discardedRange.clamped(to: found.indices) {
-                (found[index].replyTo, found[index].messageID) = (nil, nil)
+                found[index].replyTo = nil
+                found[index].messageID = nil
                 found[index].failure = "Discarded by a reset."
             }
         }
@@ -149,7 +150,8 @@ extension TenantBlobs {
     func loadingMessages(
         of entries: [ConversationEntry], at indices: [Int]? = nil, limit: Int = TenantBlobs.maximumSize
     ) async throws(OrchestraError) -> [ConversationEntry] {
-        var (entries, remaining) = (entries, limit)
+        var entries = entries
+        var remaining = limit
         for index in (indices ?? Array(entries.indices)).reversed() {
             guard let reference = entries[index].storedMessage.flatMap(BlobReference.init), reference.size <= remaining
             else { continue }

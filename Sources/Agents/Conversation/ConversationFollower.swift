@@ -122,7 +122,8 @@ package struct ConversationFollower: Sendable {
     }
 
     private func readTranscript(into updates: Updates.Continuation) async throws {
-        var (next, version): (Int, UInt64?) = (first, nil)
+        var next: Int = first
+        var version: UInt64? = nil
         var reported: Set<ConversationEvent> = []
         let members = MemberListeners(of: listener) { await submit(.entries([], [$0]), to: updates) }
         defer { members.cancel() }

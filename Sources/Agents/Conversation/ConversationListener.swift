@@ -30,7 +30,9 @@ struct ConversationListener: Sendable {
         stream = try cluster.grain(TokenStream.self, key: id)
         workflow = try cluster.grain(WorkflowGrain.self, key: id)
         blobs = cluster.blobs(of: workflow.id.key)
-        (self.end, self.includesReasoning, self.onEvent) = (end, includesReasoning, onEvent)
+        self.end = end
+        self.includesReasoning = includesReasoning
+        self.onEvent = onEvent
     }
 
     /// Returns a listener with the same settings for the conversation of a team member.
@@ -120,7 +122,8 @@ struct ConversationListener: Sendable {
     )? {
         try await waitForEnd()
         var merger = EventMerger(next: first, includesReasoning: includesReasoning)
-        var (usage, next): (TokenUsage?, Int?) = (nil, first)
+        var usage: TokenUsage? = nil
+        var next: Int? = first
         while let index = next {
             let page = try await workflow.elements(of: ConversationEntry.list, from: index, timeout: .seconds(30)).page
             for entry in try await blobs.loadingMessages(of: page.elements, limit: .max) {
@@ -149,7 +152,8 @@ struct ConversationListener: Sendable {
     }
 
     private func readLog(from first: Int, _ receive: (ConversationEntry) async -> Void) async throws {
-        var (next, version): (Int, UInt64?) = (first, nil)
+        var next: Int = first
+        var version: UInt64? = nil
         while true {
             do throws(OrchestraError) {
                 let found = try await workflow.elements(
@@ -168,7 +172,9 @@ struct ConversationListener: Sendable {
     }
 
     func readTokenStream(_ receive: (TokenStream.Chunk) async -> Void) async {
-        var (attempt, position, version): (Int64, TokenStream.Position, UInt64) = (0, .init(), 0)
+        var attempt: Int64 = 0
+        var position: TokenStream.Position = .init()
+        var version: UInt64 = 0
         var run: String?
         while !Task.isCancelled {
             do throws(OrchestraError) {
@@ -222,7 +228,10 @@ struct EventMerger {
 
     private let includesReasoning: Bool
 
-    init(next: Int, includesReasoning: Bool = false) { (self.next, self.includesReasoning) = (next, includesReasoning) }
+    init(next: Int, includesReasoning: Bool = false) {
+        self.next = next
+        self.includesReasoning = includesReasoning
+    }
 
     /// Returns the events for a streamed chunk, which continues the current attempt or starts a new one.
     mutating func apply(_ chunk: TokenStream.Chunk) -> [ConversationEvent] {
@@ -270,7 +279,8 @@ struct EventMerger {
         if let known {
             if message.content.utf8.starts(with: known.text.utf8), known.calls ?? message.toolCalls == message.toolCalls
             {
-                (rest, hasSentCalls) = (rest.suffix(from: known.end), known.calls != nil)
+                rest = rest.suffix(from: known.end)
+                hasSentCalls = known.calls != nil
             } else {
                 events.append(.restarted)
             }

@@ -62,7 +62,10 @@ public struct ConversationReference: Sendable {
     public let id: String
     let cluster: OrchestraClient
 
-    package init(id: String, cluster: OrchestraClient) { (self.id, self.cluster) = (id, cluster) }
+    package init(id: String, cluster: OrchestraClient) {
+        self.id = id
+        self.cluster = cluster
+    }
 
     /// Sends a message and waits for the answer. The agent answers messages one at a time.
     ///

@@ -41,7 +41,9 @@ struct ConversationTurn {
     private var loop: ToolLoop?
 
     init(_ conversation: Conversation, _ incoming: Conversation.IncomingMessage, _ context: WorkflowContext) {
-        (self.conversation, messageID, self.context) = (conversation, incoming.id, context)
+        self.conversation = conversation
+        messageID = incoming.id
+        self.context = context
         summary = conversation.summary ?? ConversationOverview()
         if conversation.origin == nil, incoming.id != context.id {
             self.conversation.origin = Origin(messageID: incoming.id)
@@ -140,7 +142,8 @@ struct ConversationTurn {
                 inputReview = .done
                 return try await run(call)
             case .reply(let reply):
-                (inputReview, approvals) = (.done, [])
+                inputReview = .done
+                approvals = []
                 if let answer = try await handle(reply, to: result.call, round) { return answer }
             }
         }
@@ -223,7 +226,8 @@ struct ConversationTurn {
         transcript.decisions += runs.flatMap(\.decisions)
         try await transcript.append([entry] + runs.map(\.entry), step: "round \(round)", context)
         if let successor = runs.lazy.compactMap(\.handoffTarget).first {
-            (conversation.successor, inputReview) = (successor, .unknown)
+            conversation.successor = successor
+            inputReview = .unknown
         }
         return nil
     }
@@ -245,10 +249,12 @@ struct ConversationTurn {
         let task = ReviewTask(
             stage: .input, subject: MiddlewareSubject(contents[contents.count - 1]), history: contents.dropLast())
         let review = try await review(task, "input \(round)")
-        var (reviewed, response): ([MessageContent], String?) = (review.history + [review.subject.content], nil)
+        var reviewed: [MessageContent] = review.history + [review.subject.content]
+        var response: String? = nil
         // Later middleware has not seen a message that an earlier one answered, so no model may see it either.
         if case .respond(let text) = review.verdict {
-            (reviewed[reviewed.count - 1], response) = (MessageContent(ConversationTurn.omittedMessage), text)
+            reviewed[reviewed.count - 1] = MessageContent(ConversationTurn.omittedMessage)
+            response = text
         }
         var entries: [ConversationEntry] = []
         for (position, content) in reviewed.enumerated() where content != contents[position] {
@@ -343,7 +349,8 @@ private struct Transcript {
 
     /// Appends entries. After a reset, it also marks the entries of the abandoned attempt as discarded.
     mutating func append(_ new: [ConversationEntry], step: String, _ context: WorkflowContext) async throws {
-        var (entries, hashed) = (new, Array((digest ?? "").utf8))
+        var entries = new
+        var hashed = Array((digest ?? "").utf8)
         if !decisions.isEmpty { entries[0].decisions = exchange(&decisions, with: []) }
         for index in entries.indices { hashed += try entries[index].offloadMessage(context).utf8 }
         count = try await context.write(

@@ -29,7 +29,8 @@ struct MiddlewareReview {
         _ first: ReviewTask, name: String, authorizes action: String? = nil, of conversation: Conversation,
         _ context: WorkflowContext
     ) async throws {
-        var (task, step) = (first, "review of \(name)")
+        var task = first
+        var step = "review of \(name)"
         subject = task.subject
         for requests in 0...MiddlewareReview.maximumApprovalRequests {
             let result = try await conversation.execute(.review(task), ReviewResult.self, step: step, context)
@@ -52,7 +53,9 @@ struct MiddlewareReview {
                         reason: answer.rejection))
                 return
             }
-            (task.subject, task.history, task.resumeAt) = (subject, [], approval.middleware)
+            task.subject = subject
+            task.history = []
+            task.resumeAt = approval.middleware
             var granted = approval
             if let edited = answer.edited, !edited.hasSameBytes(as: approval.details) {
                 // The approver saw attachments only as text, so an edit replaces them. All middleware sees the edit.
@@ -61,7 +64,8 @@ struct MiddlewareReview {
                 } else {
                     task.subject.content = MessageContent(edited)
                 }
-                (task.resumeAt, granted.details) = (nil, edited)
+                task.resumeAt = nil
+                granted.details = edited
             }
             task.approvals.append(granted)
             step += ", again"

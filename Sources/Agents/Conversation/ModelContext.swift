@@ -66,7 +66,8 @@ struct ModelContext {
     }
 
     private static func items(in turn: ArraySlice<ConversationEntry>) -> [Item] {
-        var (items, inputs): ([Item], [Int]) = ([], [])
+        var items: [Item] = []
+        var inputs: [Int] = []
         for (index, entry) in zip(turn.indices, turn) where entry.failure == nil && entry.summarizedCount == nil {
             if let position = entry.replacedInput {
                 if position < inputs.count { items[inputs[position]].message = entry.message }
@@ -137,7 +138,8 @@ struct ModelContext {
         // The current user message is sent in any case, so summarizing it gains nothing.
         let sizes = items.map { $0.index == question?.index ? 0 : $0.message.promptBytes }
         let total = sizes.reduce(0, +)
-        var (points, head): ([(index: Int, head: Int, startsTurn: Bool)], Int) = ([], 0)
+        var points: [(index: Int, head: Int, startsTurn: Bool)] = []
+        var head: Int = 0
         for (item, size) in zip(items, sizes) {
             if head > 0, item.message.role != .tool { points.append((item.index, head, item.message.role == .user)) }
             head += size

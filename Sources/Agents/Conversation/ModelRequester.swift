@@ -11,7 +11,9 @@ struct ModelRequester {
     let runner: AgentRunner
 
     init(_ runner: AgentRunner, _ limits: AgentLimits, _ context: AgentContext) {
-        (self.runner, self.limits, self.context) = (runner, limits, context)
+        self.runner = runner
+        self.limits = limits
+        self.context = context
     }
 
     /// The context window of the agent's model in tokens, if it is known.
@@ -60,7 +62,8 @@ struct ModelRequester {
     ) async throws(ModelError) -> ChatResponse {
         var failures: [ModelError] = []
         for model in [original.settings.model] + (triesFallbacks ? runner.fallbacks : []) {
-            var (request, kernel) = (original, context.kernel)
+            var request = original
+            var kernel = context.kernel
             request.settings.model = model
             request.timeLeft = ContinuousClock.now.duration(to: context.deadline)
             if let failure = failures.last {
@@ -186,9 +189,9 @@ extension ModelRequester {
                 summarizer.maximumLength = maximumSize
                 result = summarizer.summarize(text)
             }
-            (summary.text, lines, requests) = (
-                (result ?? "").truncated(toBytes: maximumSize), lines.dropFirst(count), requests + 1
-            )
+            summary.text = (result ?? "").truncated(toBytes: maximumSize)
+            lines = lines.dropFirst(count)
+            requests = requests + 1
         }
         return summary
     }
@@ -198,7 +201,8 @@ extension ModelRequester {
     private static func chunk(of lines: ArraySlice<String>, size: Int, requests: Int) -> (text: String, count: Int) {
         let sizes = lines.map { min($0.utf8.count + 1, size) }
         let lineSize = sizes.reduce(0, +) <= size * requests ? size : max(size * requests / lines.count, 40)
-        var (taken, room): ([String], Int) = ([], size)
+        var taken: [String] = []
+        var room: Int = size
         for line in lines.lazy.map({ $0.truncated(toBytes: lineSize) }) {
             guard taken.isEmpty || line.utf8.count < room else { break }
             taken.append(line)

@@ -142,7 +142,9 @@ final class TokenPublisher: Sendable {
     /// Publishes the complete response, including its tool calls.
     func end(with message: ChatMessage) async {
         var chunk = output.withLock { $0 }
-        (chunk.text, chunk.reasoning, chunk.calls) = (message.content, message.reasoning, message.toolCalls)
+        chunk.text = message.content
+        chunk.reasoning = message.reasoning
+        chunk.calls = message.toolCalls
         _ = try? await stream.send(TokenStream.Append(chunk: chunk), timeout: .milliseconds(500))
     }
 

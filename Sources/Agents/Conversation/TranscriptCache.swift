@@ -34,7 +34,8 @@ final class TranscriptCache: Sendable {
             // The constant covers the entry's other fields.
             let added = entries.dropFirst(item.entries.count).reduce(0) { $0 + $1.message.promptBytes + 500 }
             if entries.count > item.entries.count { item.entries = entries }
-            (item.bytes, item.lastUse) = (item.bytes + added, state.uses)
+            item.bytes = item.bytes + added
+            item.lastUse = state.uses
             state.items[run] = item
             state.bytes += added
             guard state.bytes > capacity else { return }

@@ -150,7 +150,8 @@ public struct AgentContext: Sendable {
         kernel.recorder = recorder
         kernel.usageLimiter.cluster = cluster
         kernel.usageLimiter.tenant = Tenant(owning: workflowID)
-        (kernel.caller, kernel.cluster) = (self.caller, self.cluster)
+        kernel.caller = self.caller
+        kernel.cluster = self.cluster
         kernel.loadBlob = { [blobs = self.cluster.blobs] id, limit in
             do throws(OrchestraError) {
                 return try await blobs.info(of: id).size <= limit ? blobs.read(id) : nil
@@ -188,7 +189,8 @@ extension [Agent] {
                 route.workflow = { [name = agent.name] input, timeout, retry in
                     var conversation = Conversation(with: name, input: input)
                     if BlobReference(input) != nil { (conversation.input, conversation.storedInput) = (nil, input) }
-                    (conversation.timeout, conversation.retry) = (timeout, retry)
+                    conversation.timeout = timeout
+                    conversation.retry = retry
                     return conversation
                 }
             }

@@ -28,7 +28,10 @@ public struct AgentLimits: Codable, Sendable, Hashable {
     ///   - maxTokens: The maximum total number of input and output tokens. The default is no limit.
     ///   - maxCost: The maximum total cost of the model requests. The default is no limit.
     public init(maxTurns: Int = 10, maxToolCalls: Int = 50, maxTokens: Int? = nil, maxCost: Money? = nil) {
-        (self.maxTurns, self.maxToolCalls, self.maxTokens, self.maxCost) = (maxTurns, maxToolCalls, maxTokens, maxCost)
+        self.maxTurns = maxTurns
+        self.maxToolCalls = maxToolCalls
+        self.maxTokens = maxTokens
+        self.maxCost = maxCost
     }
 
     /// Returns the lower value of each limit. Negative token and cost limits become zero, because callers can send any
@@ -52,7 +55,8 @@ public struct AgentLimits: Codable, Sendable, Hashable {
     /// Divides the unused tokens and cost equally among the called agents and the calling agent, and returns one share.
     func share(for agents: Int, after used: TokenUsage?) -> AgentLimits? {
         guard maxTokens != nil || maxCost != nil, agents > 0 else { return nil }
-        let (parts, left) = (agents + 1, remaining(after: used))
+        let parts = agents + 1
+        let left = remaining(after: used)
         return AgentLimits(
             maxTurns: .max, maxToolCalls: .max, maxTokens: left.maxTokens.map { $0 / parts },
             maxCost: left.maxCost.map { Money(micros: $0.micros / Int64(parts)) })

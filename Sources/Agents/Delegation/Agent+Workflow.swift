@@ -38,7 +38,8 @@ extension Agent {
                 name: W.name, version: W.version, input: try MessageCoding.text(await workflow(request)))
             return try MessageCoding.text(ModelResult(outcome: .workflow(call)))
         }
-        (self.workflow, self.helpers) = (type, helpers)
+        self.workflow = type
+        self.helpers = helpers
     }
 }
 
@@ -56,7 +57,10 @@ final class WorkflowAnswer: Sendable {
     private let callerLimits: AgentLimits?
     private let results = Mutex<(usage: TokenUsage?, citations: [Citation])>((nil, []))
 
-    init(origin: Origin, limits: AgentLimits?) { (self.origin, callerLimits) = (origin, limits) }
+    init(origin: Origin, limits: AgentLimits?) {
+        self.origin = origin
+        callerLimits = limits
+    }
 
     /// The tokens that the consulted agents have used.
     var usage: TokenUsage? { results.withLock { $0.usage } }
@@ -86,7 +90,8 @@ extension ModelContext {
         let position = spoken.lastIndex { $0.role == .user } ?? spoken.endIndex
         let attachments = spoken.dropFirst(position).first?.attachments ?? []
         spoken.removeSubrange(position...)
-        var (history, size): ([ChatMessage], Int) = ([], 0)
+        var history: [ChatMessage] = []
+        var size: Int = 0
         for (message, previous) in zip(spoken, [nil] + spoken).reversed() {
             // A team's answer often repeats the message of its last member.
             if message.role == .assistant, message.name == nil, previous?.name != nil,
@@ -106,7 +111,8 @@ extension [Agent] {
     /// The agents, followed by the helpers that they need. A listed agent replaces a helper with the same name.
     package var withHelpers: [Agent] {
         let listed = Set(filter { !$0.isHelper }.map(\.name))
-        var (all, known) = (self, Set(map(\.identity)))
+        var all = self
+        var known = Set(map(\.identity))
         var index = 0
         while index < all.count {
             for var helper in all[index].helpers

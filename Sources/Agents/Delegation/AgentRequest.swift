@@ -16,7 +16,10 @@ public struct AgentRequest: Codable, Sendable, Hashable {
     public init(
         _ input: String, attachments: [Attachment] = [], history: [ChatMessage] = [], limits: AgentLimits? = nil
     ) {
-        (self.input, self.attachments, self.history, self.limits) = (input, attachments, history, limits)
+        self.input = input
+        self.attachments = attachments
+        self.history = history
+        self.limits = limits
     }
 }
 

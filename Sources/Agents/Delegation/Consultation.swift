@@ -15,7 +15,8 @@ struct Consultation: Workflow {
     var conversation: Conversation {
         var conversation = Conversation(
             with: agent, input: request.input, attachments: request.attachments, history: request.history)
-        (conversation.limits, conversation.origin) = (request.limits, origin)
+        conversation.limits = request.limits
+        conversation.origin = origin
         return conversation
     }
 
@@ -25,9 +26,12 @@ struct Consultation: Workflow {
         var answer = AgentAnswer(agent: agent, text: "", citations: [], isFailure: false, workflowID: context.id)
         do {
             let message = try await turn.answer()
-            (answer.text, answer.citations) = (message.content, message.citations)
+            answer.text = message.content
+            answer.citations = message.citations
         } catch let error as OrchestraError {
-            (answer.text, answer.isFailure, answer.failureCause) = (error.message, true, error.causeCode)
+            answer.text = error.message
+            answer.isFailure = true
+            answer.failureCause = error.causeCode
         }
         answer.usage = turn.usage
         return answer

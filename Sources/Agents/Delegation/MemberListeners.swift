@@ -16,7 +16,8 @@ final class MemberListeners {
     private var running: [String: Task<Void, Never>] = [:]
 
     init(of parent: ConversationListener, emit: @escaping @Sendable (ConversationEvent) async -> Void) {
-        (self.parent, self.emit) = (parent, emit)
+        self.parent = parent
+        self.emit = emit
     }
 
     /// Stops all listeners. The owner must call this method before it returns.

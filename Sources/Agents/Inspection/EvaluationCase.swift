@@ -20,7 +20,9 @@ public struct EvaluationCase: Codable, Sendable, Hashable {
 
         /// Creates a call. Each parameter sets the property of the same name.
         public init(_ name: String, arguments: JSONValue, result: String? = nil) {
-            (self.name, self.arguments, self.result) = (name, arguments, result)
+            self.name = name
+            self.arguments = arguments
+            self.result = result
         }
 
         package init(_ call: ToolCall, result: String? = nil, effect: Effect? = nil) {
@@ -73,8 +75,12 @@ public struct EvaluationCase: Codable, Sendable, Hashable {
         id: String? = nil, agent: String, history: [ChatMessage]? = nil, input: String, expected: String? = nil,
         toolCalls: [Call]? = nil
     ) {
-        (self.id, self.agent, self.history, self.input) = (id, agent, history, input)
-        (self.expected, self.toolCalls) = (expected, toolCalls)
+        self.id = id
+        self.agent = agent
+        self.history = history
+        self.input = input
+        self.expected = expected
+        self.toolCalls = toolCalls
     }
 }
 
@@ -133,7 +139,8 @@ extension RecordedTranscript {
 
     /// The responses of the model, each with the messages of its own turn that precede it.
     package var responses: [(messages: [ChatMessage], response: ChatMessage)] {
-        var (responses, start): ([(messages: [ChatMessage], response: ChatMessage)], Int) = ([], 0)
+        var responses: [(messages: [ChatMessage], response: ChatMessage)] = []
+        var start: Int = 0
         for (index, entry) in entries.enumerated() {
             if entry.call != nil, entry.failure == nil {
                 let turn = entries[start..<index].filter { $0.summarizedCount == nil }

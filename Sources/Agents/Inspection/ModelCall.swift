@@ -33,8 +33,11 @@ package struct ModelCall: Codable, Sendable {
 
     /// Describes a request whose response has just arrived.
     init(startedAt: Timestamp, _ setup: Setup?, _ context: AgentContext) {
-        (agent, model, attempt) = (context.agentName, context.report.model, context.attempt)
-        (self.startedAt, self.setup) = (startedAt, setup)
+        agent = context.agentName
+        model = context.report.model
+        attempt = context.attempt
+        self.startedAt = startedAt
+        self.setup = setup
         milliseconds = max(Timestamp.now.duration(since: startedAt).wholeMilliseconds, 0)
     }
 }

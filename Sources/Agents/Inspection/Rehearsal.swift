@@ -45,20 +45,25 @@ package struct Rehearsal: Codable, Sendable {
 
     /// Runs the task on a worker of an agent, and then on the workers of the agents that it hands off to.
     package func execute(on first: String, step: String, _ context: WorkflowContext) async throws -> Result {
-        var (task, agent) = (self, first)
+        var task = self
+        var agent = first
         for handoffs in 0...Rehearsal.maximumHandoffs {
             let name = handoffs == 0 ? step : "\(step), handoff \(handoffs)"
             var result = try await Conversation(with: agent).execute(.rehearse(task), Result.self, step: name, context)
             guard let target = result.handoffTarget.take() else { return result }
             // The changed instructions and model belong to the first agent.
-            (task.earlier, task.instructions, task.model, agent) = (result, nil, nil, target)
+            task.earlier = result
+            task.instructions = nil
+            task.model = nil
+            agent = target
         }
         throw OrchestraError(.agentFailed, "The agents made more than \(Rehearsal.maximumHandoffs) handoffs.")
     }
 
     func run(by runner: AgentRunner, _ context: AgentContext) async throws -> Result {
         var recorded = try await load(context)
-        let (tools, history) = (try await runner.allTools(context), recorded.history.take() ?? [])
+        let tools = try await runner.allTools(context)
+        let history = recorded.history.take() ?? []
         var result = earlier ?? Result(original: recorded)
         // The current build may declare an amount that the recording lacks, so its effects take precedence.
         result.original.toolCalls = result.original.toolCalls?.map { $0.withEffect(among: tools) }
@@ -108,7 +113,8 @@ package struct Rehearsal: Codable, Sendable {
             }
             message.parts = input.subject.content.parts
             let prompt = try await runner.prompt(for: message.content, replacement: task.instructions, context).message
-            var (loop, settings) = (ToolLoop(runner.limits), runner.settings)
+            var loop = ToolLoop(runner.limits)
+            var settings = runner.settings
             settings.model = task.model ?? settings.model
             while result.handoffTarget == nil {
                 let messages = [prompt] + history + [message] + result.messages
@@ -143,7 +149,8 @@ package struct Rehearsal: Codable, Sendable {
             let response = try await ModelRequester(runner, runner.limits, context)
                 .send(outcome.subject.request, used: result.usage, triesFallbacks: false)
             result.milliseconds += start.duration(to: .now).wholeMilliseconds
-            (result.usage, result.model) = (result.usage + response.usage, response.model)
+            result.usage = result.usage + response.usage
+            result.model = response.model
             guard response.finishReason != .length else {
                 throw Stopped(reason: ModelError.cutOff(response).description)
             }

@@ -29,7 +29,8 @@ extension Kernel {
                 .badConfiguration, "No embedding model is configured.",
                 nextStep: "Set agent.embedding.model, for example to openai:text-embedding-3-small.")
         }
-        var (result, rest) = (Embeddings(vectors: []), texts[...])
+        var result = Embeddings(vectors: [])
+        var rest = texts[...]
         while !rest.isEmpty {
             var size = 0
             let fitting = rest.prefix(Kernel.embeddingBatchSize).prefix { text in

@@ -33,7 +33,8 @@ extension Kernel {
                 try ToolCatalog(plugins, allowed: choice.functions)
             } else { nil }
         var loop = ToolLoop(settings.functionChoice ?? FunctionChoice(.none))
-        var (conversation, input) = (messages, input)
+        var conversation = messages
+        var input = input
         for index in conversation.indices where conversation[index].role == .user {
             let (subject, response) = try await apply(.input, to: .init(MessageContent(conversation[index].parts)))
             if let response { return try await result(.assistant(response), after: conversation, receive) }
@@ -133,7 +134,8 @@ extension Kernel {
             throw KernelError(.functionNotFound, "There is no function \(call.name). \(available)")
         }
         let arguments = try Kernel.arguments(call.arguments.trimmingWhiteSpace())
-        let (started, tool) = (ContinuousClock.now, "\(plugin)-\(function)")
+        let started = ContinuousClock.now
+        let tool = "\(plugin)-\(function)"
         defer { AgentTelemetry.recordTool(tool, duration: started.duration(to: .now)) }
         return try await traced("execute_tool \(tool)", ofKind: .internal) { span throws(KernelError) in
             span.attributes[AgentTelemetry.Name.operation] = "execute_tool"

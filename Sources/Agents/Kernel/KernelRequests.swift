@@ -35,7 +35,8 @@ extension Kernel {
 
     private func loaded(_ part: ContentPart, _ remaining: inout Int) async throws(ModelError) -> [ContentPart] {
         guard var attachment = part.attachment else { return [part] }
-        let (type, label) = (attachment.mediaType, "[\(attachment.label)]")
+        let type = attachment.mediaType
+        let label = "[\(attachment.label)]"
         let isText = type.hasPrefix("text/") || ["json", "xml", "yaml"].contains(where: type.hasSuffix)
         if let id = attachment.blobID, isText || type.hasPrefix("image/") || type == "application/pdf" {
             do {

@@ -61,7 +61,8 @@ package struct UsageLimiter: ModelRequestLimiter {
     private func reserve(
         _ amount: Money, at price: ModelPrices.Price, in budgets: [Budget]
     ) async throws(ModelError) -> Permit {
-        var (permit, keys): (Permit, Set<String>) = (Permit(price: price), [])
+        var permit: Permit = Permit(price: price)
+        var keys: Set<String> = []
         for budget in budgets {
             let key = budget.key(in: tenant)
             guard keys.insert(key).inserted else { continue }

@@ -45,7 +45,8 @@ package actor MCPServer {
     ///   - http: The client that sends the requests.
     ///   - logger: The logger for connection problems.
     package init(_ name: String, at place: String, internalHosts: [String], http: HTTPClient, logger: Logger) {
-        (self.name, self.logger) = (name, logger)
+        self.name = name
+        self.logger = logger
         MCPServer.registerSecrets(in: place)
         if place.hasPrefix("http://") || place.hasPrefix("https://") {
             connect = { HTTPConnection(place, internalHosts: internalHosts, http: http) }
@@ -60,7 +61,8 @@ package actor MCPServer {
     func tools() async throws(OrchestraError) -> [Tool] {
         if let list, ContinuousClock.now < list.until { return list.tools }
         do throws(OrchestraError) {
-            var (tools, cursor): ([Tool], String?) = ([], nil)
+            var tools: [Tool] = []
+            var cursor: String? = nil
             repeat {
                 let page = try await request("tools/list", cursor.map { [("cursor", .string($0))] } ?? [])
                 tools += (page["tools"]?.arrayValue ?? []).compactMap(Tool.init)
@@ -84,7 +86,8 @@ package actor MCPServer {
     ///   if the call may have started but has no known result.
     func call(_ tool: String, _ arguments: JSONValue, timeout time: Duration) async throws -> MessageContent {
         let result = try await result(of: tool, arguments, timeout: time)
-        var (parts, attachments): ([String], [Attachment]) = ([], [])
+        var parts: [String] = []
+        var attachments: [Attachment] = []
         for part in result["content"]?.arrayValue ?? [] {
             let content = part["resource"] ?? part
             let mediaType = content["mimeType"]?.stringValue ?? "application/octet-stream"
@@ -144,7 +147,8 @@ package actor MCPServer {
         timeout time: Duration,
         _ session: Session
     ) async throws(OrchestraError) -> JSONValue {
-        var (parameters, metadata) = (parameters, metadata)
+        var parameters = parameters
+        var metadata = metadata
         if session.isModern {
             metadata += [
                 ("io.modelcontextprotocol/protocolVersion", .string(revision)),

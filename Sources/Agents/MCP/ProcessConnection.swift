@@ -32,7 +32,8 @@ final class ProcessConnection: MCPConnection {
 
     /// Starts the server by running `command` with `sh`.
     init(_ command: String, name: String, logger: Logger) {
-        (self.name, self.logger) = (name, logger)
+        self.name = name
+        self.logger = logger
         let task = Task { await self.run(command) }
         process.withLock { $0 = task }
     }
@@ -96,7 +97,8 @@ final class ProcessConnection: MCPConnection {
                 platformOptions: options, input: .inputWriter, output: .sequence, error: .sequence
             ) { execution in
                 try await withThrowingTaskGroup(of: Void.self) { group in
-                    let (writer, errors) = (execution.standardInputWriter, execution.standardError)
+                    let writer = execution.standardInputWriter
+                    let errors = execution.standardError
                     group.addTask {
                         // Ignore write errors, because a process that has closed its input is about to exit.
                         for await line in self.lines.stream { _ = try? await writer.write(line) }

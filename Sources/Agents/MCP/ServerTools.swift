@@ -64,7 +64,8 @@ extension AgentTool.ServerTools {
             }
             let allowed = String(letters.prefix(64))
             guard allowed != name else { return name }
-            var (shown, number) = (allowed, 1)
+            var shown = allowed
+            var number = 1
             while !taken.insert(shown).inserted {
                 number += 1
                 shown = "\(allowed.prefix(58))_\(number)"

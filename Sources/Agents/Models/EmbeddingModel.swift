@@ -28,7 +28,10 @@ public struct EmbeddingRequest: Sendable {
     package var isSentOnce = false
 
     /// Creates a request for some texts. By default, it has no time limit.
-    public init(_ texts: [String], timeLeft: Duration? = nil) { (self.texts, self.timeLeft) = (texts, timeLeft) }
+    public init(_ texts: [String], timeLeft: Duration? = nil) {
+        self.texts = texts
+        self.timeLeft = timeLeft
+    }
 }
 
 /// The vectors that an ``EmbeddingModel`` has computed.
@@ -39,7 +42,10 @@ public struct Embeddings: Sendable, Hashable {
     public var usage: TokenUsage?
 
     /// Creates a result. Omit `usage` if the server did not report it.
-    public init(vectors: [[Float]], usage: TokenUsage? = nil) { (self.vectors, self.usage) = (vectors, usage) }
+    public init(vectors: [[Float]], usage: TokenUsage? = nil) {
+        self.vectors = vectors
+        self.usage = usage
+    }
 }
 
 extension Embeddings {

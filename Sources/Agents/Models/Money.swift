@@ -71,7 +71,10 @@ public struct Budget: Codable, Sendable, Hashable {
     ///   - perTenant: Pass `true` to give each tenant a separate budget. By default one budget covers the whole
     ///     cluster.
     public init(name: String, limit: Money, period: Duration? = nil, perTenant: Bool = false) {
-        (self.name, self.limit, self.period, isPerTenant) = (name, limit, period, perTenant)
+        self.name = name
+        self.limit = limit
+        self.period = period
+        isPerTenant = perTenant
     }
 }
 
@@ -85,7 +88,8 @@ package struct ModelPrices: Sendable, Hashable {
         var cacheWrite: Double
 
         package func cost(of usage: TokenUsage) -> Money {
-            let (read, written) = (Double(usage.cachedInputTokens), Double(usage.cacheWriteTokens))
+            let read = Double(usage.cachedInputTokens)
+            let written = Double(usage.cacheWriteTokens)
             let uncached = max(Double(usage.inputTokens) - read - written, 0)
             // The price of a million tokens in currency units is also the price of one token in millionths. Clamp the
             // result, because a server can report absurd counts.

@@ -48,8 +48,14 @@ package struct TaskExecution: Sendable {
         now: @escaping @Sendable () -> Timestamp = { .now }, logger: Logger
     ) {
         self.agents = Dictionary(agents.map { ($0.name, $0) }) { first, _ in first }
-        (self.worker, self.pool, self.kernel, self.cluster) = (worker, pool, kernel, cluster)
-        (self.servers, self.blocking, self.now, self.logger) = (servers, blocking, now, logger)
+        self.worker = worker
+        self.pool = pool
+        self.kernel = kernel
+        self.cluster = cluster
+        self.servers = servers
+        self.blocking = blocking
+        self.now = now
+        self.logger = logger
     }
 
     /// Runs a task.
@@ -104,7 +110,9 @@ package struct TaskExecution: Sendable {
         var context = AgentContext(
             taskID: task.taskId, workflowID: task.workflowId, workflow: task.workflow, input: task.input,
             attempt: Int(task.attempts) + 1, kernel: kernel, deadline: deadline, caller: caller, cluster: cluster)
-        (context.servers, context.transcripts, context.agentName) = (servers, transcripts, agent.name)
+        context.servers = servers
+        context.transcripts = transcripts
+        context.agentName = agent.name
         context.toolHook = toolHook
         var hasFailed = true
         defer {
@@ -152,7 +160,8 @@ package struct TaskExecution: Sendable {
             var result = result(
                 task, startedAt, report: context.report, error: failure.message,
                 retryAfter: isRetried ? failure.retryAfter ?? .zero : nil)
-            (result.errorCode, result.countsAsAttempt) = (failure.code, counts)
+            result.errorCode = failure.code
+            result.countsAsAttempt = counts
             return (result, isRetried ? nil : failure.message)
         }
     }
@@ -278,19 +287,23 @@ struct AgentFailure {
     init(_ error: any Error) {
         switch (error as? KernelError)?.modelError ?? error {
         case let error as KernelError:
-            (code, message) = (error.code.rawValue, error.description)
+            code = error.code.rawValue
+            message = error.description
             isRetriable = error.isRetriable
         case let error as ModelError:
-            (code, message) = (error.code.rawValue, error.description)
+            code = error.code.rawValue
+            message = error.description
             isRetriable = error.isRetriable
             isOutage = error.isOutage
             retryAfter = error.retryAfter
         case let error as OrchestraError:
-            (code, message) = (error.code.rawValue, error.description)
+            code = error.code.rawValue
+            message = error.description
             isOutage = [.unavailable, .overloaded].contains(error.code)
             isRetriable = [.unavailable, .overloaded, .outcomeUnknown].contains(error.code)
         default:
-            (code, message) = (OrchestraError.Code.type(type(of: error)).rawValue, "\(error)")
+            code = OrchestraError.Code.type(type(of: error)).rawValue
+            message = "\(error)"
             isRetriable = true
         }
         message = String(Secrets.shared.redacting(message).prefix(2000))

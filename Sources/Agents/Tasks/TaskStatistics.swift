@@ -21,8 +21,11 @@ package struct MinuteStatistics: Codable, Sendable {
     package init() {}
 
     mutating func add(_ other: MinuteStatistics) {
-        (tasks, failures, tokens) = (tasks + other.tasks, failures + other.failures, tokens + other.tokens)
-        (cost, waitingSeconds) = (cost + other.cost, waitingSeconds + other.waitingSeconds)
+        tasks = tasks + other.tasks
+        failures = failures + other.failures
+        tokens = tokens + other.tokens
+        cost = cost + other.cost
+        waitingSeconds = waitingSeconds + other.waitingSeconds
         durations.merge(other.durations, uniquingKeysWith: +)
     }
 

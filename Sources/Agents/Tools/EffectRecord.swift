@@ -119,8 +119,11 @@ package struct EffectRecord: ErasableGrain, Codable, BuiltInGrain {
             // Any run may report that the effect was applied. Only the current runner may report another outcome.
             case _ where effect.runner != settle.runner: break
             case .notApplied where effect.firstAttemptRun == settle.runner:
-                (effect.runner, effect.firstAttemptTime) = (nil, nil)
-                (effect.arguments, effect.conversations, effect.isErased) = ("", nil, nil)
+                effect.runner = nil
+                effect.firstAttemptTime = nil
+                effect.arguments = ""
+                effect.conversations = nil
+                effect.isErased = nil
             // The runner knows only its own outcome. An earlier run may have applied the effect.
             case .notApplied, .unknown: effect.isHeld = false
             }
@@ -137,7 +140,11 @@ package struct EffectRecord: ErasableGrain, Codable, BuiltInGrain {
         // The effect was not applied and no run may have applied it, so the record is not needed.
         guard runner != nil || receipt != nil else { return turn.deleteState() }
         if let receipt { try turn.countReferences(toBlobsIn: arguments + receipt, by: -1) }
-        (arguments, receipt, user, conversations, isErased) = ("", receipt.map { _ in "" }, nil, nil, true)
+        arguments = ""
+        receipt = receipt.map { _ in "" }
+        user = nil
+        conversations = nil
+        isErased = true
     }
 
     mutating func reserve(_ reservation: Reserve, at now: Timestamp) -> ReservationResult {
@@ -157,17 +164,25 @@ package struct EffectRecord: ErasableGrain, Codable, BuiltInGrain {
             firstAttemptRun = nil
         }
         let isUndone = reservation.undone != nil && reservation.undone == lastStartedRun
-        (runner, isHeld, pollCounts) = (reservation.runner, true, [:])
+        runner = reservation.runner
+        isHeld = true
+        pollCounts = [:]
         guard isFreeOrOwn || isUndone else {
             return .unclear(
                 run: lastStartedRun, isOld: firstAttemptTime.map { now >= $0 + EffectRecord.idempotencyWindow } ?? true)
         }
-        if isUndone || firstAttemptTime == nil { (firstAttemptTime, firstAttemptRun) = (now, reservation.runner) }
+        if isUndone || firstAttemptTime == nil {
+            firstAttemptTime = now
+            firstAttemptRun = reservation.runner
+        }
         // Store the arguments only when a run starts, so that reconciliation keeps those of the earlier run.
         // A renewal must not store them again after they were erased.
         if lastStartedRun != reservation.runner { isErased = nil }
         lastStartedRun = reservation.runner
-        if isErased != true { (arguments, user) = (reservation.arguments, reservation.user) }
+        if isErased != true {
+            arguments = reservation.arguments
+            user = reservation.user
+        }
         return .begin
     }
 }

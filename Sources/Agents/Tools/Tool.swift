@@ -144,7 +144,8 @@ public struct Effect: Codable, Sendable, Hashable {
     ///   - approval: The approval that a call needs if the rest of the budget is less than its amount.
     public func costing(_ amount: Money, from budget: Budget, beyond approval: ToolApproval) -> Effect {
         var effect = costing(amount)
-        (effect.budget, effect.approvalBeyondBudget) = (budget, approval)
+        effect.budget = budget
+        effect.approvalBeyondBudget = approval
         effect.approvalBeyondBudget?.reason = "It exceeds the budget \(budget.name)."
         return effect
     }
@@ -392,7 +393,8 @@ public struct AgentTool: Sendable {
                 throw OrchestraError(.invalidArgument, "The tool \(T.name) has no argument \"\(name)\".")
             }
             for parameter in T.parameters { try parameter.check(value) }
-            let (approval, canonical) = (tool.approval as? ToolApproval, try CanonicalJSON.encode(tool))
+            let approval = tool.approval as? ToolApproval
+            let canonical = try CanonicalJSON.encode(tool)
             // The approver sees the canonical arguments, and the worker decodes them again. That must give the same
             // call.
             if approval != nil, try CanonicalJSON.encode(MessageCoding.decode(T.self, from: canonical)) != canonical {

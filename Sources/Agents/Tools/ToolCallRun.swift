@@ -34,7 +34,11 @@ struct ToolCallRun {
         _ conversation: Conversation, _ call: ToolCall, _ plan: ModelReply.Plan, name: String,
         _ context: WorkflowContext
     ) {
-        (self.conversation, self.plan, self.context, callID, self.name) = (conversation, plan, context, call.id, name)
+        self.conversation = conversation
+        self.plan = plan
+        self.context = context
+        callID = call.id
+        self.name = name
         task = ToolTask(
             name: call.name, arguments: plan.arguments ?? call.arguments, id: plan.task.map { "\($0)/\(name)" },
             origin: conversation.origin)
@@ -68,7 +72,10 @@ struct ToolCallRun {
         decisions += review.decisions
         task.arguments = review.subject.call.arguments
         // An approval allows one execution, even if the task is delivered again after a crash.
-        if let approved = review.approvedTask { (task.id, isOnce) = (task.id ?? approved, true) }
+        if let approved = review.approvedTask {
+            task.id = task.id ?? approved
+            isOnce = true
+        }
         switch review.verdict {
         case .proceed: return nil
         case .respond(let text): return MessageContent(text)
@@ -102,14 +109,16 @@ struct ToolCallRun {
             Consultation(
                 agent: agent, request: AgentRequest(request.input, limits: plan.share),
                 origin: (conversation.origin ?? Origin()).child()), step: name)
-        (usage, citations) = (answer.usage, answer.citations)
+        usage = answer.usage
+        citations = answer.citations
         return MessageContent(answer.isFailure ? "Error: \(answer.text)" : answer.text)
     }
 
     private mutating func runTool() async throws -> MessageContent {
         // If a middleware has changed the arguments, the worker determines which approval they need.
         var required = task.arguments == plan.arguments ? plan.approval : nil
-        var (step, requests) = (name, 0)
+        var step = name
+        var requests = 0
         while true {
             if let policy = required {
                 requests += 1
@@ -142,7 +151,9 @@ struct ToolCallRun {
                 citations = offered
                 return MessageContent(toolResult: text)
             case .needsApproval(let policy, let arguments, let once):
-                (required, task.arguments, isOnce) = (policy, arguments, once || task.id != nil)
+                required = policy
+                task.arguments = arguments
+                isOnce = once || task.id != nil
             case .paused(let pausedTask):
                 // Reuse the id of the task that the approval authorized, so that the tool runs at most once.
                 if task.grant != nil { task.id = task.id ?? pausedTask }
@@ -152,7 +163,9 @@ struct ToolCallRun {
                 guard !answer.isTimedOut else {
                     return MessageContent(ToolResultText.unknownOutcome)
                 }
-                (task.verdict, task.run, task.note) = (answer.isApproved ? .applied : .notApplied, run, answer.note)
+                task.verdict = answer.isApproved ? .applied : .notApplied
+                task.run = run
+                task.note = answer.note
             }
             step += ", again"
         }

@@ -9,7 +9,8 @@ package struct ToolHook: Sendable {
     let pollInterval: Duration?
 
     package init(pollInterval: Duration? = nil, _ wrapper: @escaping Wrapper) {
-        (self.wrapper, self.pollInterval) = (wrapper, pollInterval)
+        self.wrapper = wrapper
+        self.pollInterval = pollInterval
     }
 
     func applied(to original: AgentTool.Call, of tool: String) -> AgentTool.Call {

@@ -43,8 +43,12 @@ public struct ToolParameter: Sendable {
         if let pattern {
             precondition((try? Regex(pattern)) != nil, "The pattern of \"\(name)\" is invalid: \(pattern)")
         }
-        (self.name, self.description, self.range) = (name, description, range)
-        (self.length, self.pattern, self.choices) = (length, pattern, choices)
+        self.name = name
+        self.description = description
+        self.range = range
+        self.length = length
+        self.pattern = pattern
+        self.choices = choices
     }
 
     private var path: ArraySlice<String> { name.split(separator: ".").map(String.init)[...] }

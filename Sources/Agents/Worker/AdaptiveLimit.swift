@@ -12,7 +12,10 @@ struct AdaptiveLimit: Sendable {
     /// The number of decreases so far. A task remembers the generation in which it started.
     private(set) var generation = 0
 
-    init(maximum: Int) { (self.maximum, limit) = (max(maximum, 1), Double(max(maximum, 1))) }
+    init(maximum: Int) {
+        self.maximum = max(maximum, 1)
+        limit = Double(max(maximum, 1))
+    }
 
     /// The number of tasks that may run now.
     var current: Int { Int(limit) }

@@ -19,7 +19,8 @@ package struct PartitionGrowth: Sendable {
     private let rebalances = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
 
     init(_ configuration: AgentWorkerConfiguration, logger: Logger) {
-        (self.configuration, self.logger) = (configuration, logger)
+        self.configuration = configuration
+        self.logger = logger
     }
 
     /// Returns the number of partitions that a topic should have. It is never less than the current number.
@@ -72,7 +73,8 @@ package struct PartitionGrowth: Sendable {
     /// Only the group's leader can cause a rebalance for new partitions. If it crashes before it has seen them and
     /// returns as a static member, no rebalance follows (KAFKA-13435).
     private func hasUnassignedPartitions(_ admin: Admin) async throws -> Bool {
-        let (topic, timeout) = (configuration.pool.topic, PartitionGrowth.timeout)
+        let topic = configuration.pool.topic
+        let timeout = PartitionGrowth.timeout
         for check in 0..<2 {
             // The delay gives a normal rebalance time to assign the partitions.
             if check > 0 { try await Task.sleep(for: timeout) }
@@ -84,7 +86,8 @@ package struct PartitionGrowth: Sendable {
     }
 
     private func grow(_ admin: Admin) async throws(KafkaError) {
-        let (topic, timeout) = (configuration.pool.topic, PartitionGrowth.timeout)
+        let topic = configuration.pool.topic
+        let timeout = PartitionGrowth.timeout
         let workers = try await admin.describeGroup(configuration.pool.groupID, timeout: timeout).members.count
         guard let count = try await admin.describe([topic], timeout: timeout)[topic]?.partitionCount else { return }
         let needed = PartitionGrowth.neededCount(partitions: count, workers: workers)
@@ -96,9 +99,8 @@ package struct PartitionGrowth: Sendable {
         } catch {
             if [.retriable, .timedOut].contains(error.kind) { throw error }
             let name = configuration.kafka.names.kafkaName(of: topic)
-            (metadata["error"], metadata["next"]) = (
-                "\(error)", "\(PartitionGrowth.nextStep(topic: name, count: needed))"
-            )
+            metadata["error"] = "\(error)"
+            metadata["next"] = "\(PartitionGrowth.nextStep(topic: name, count: needed))"
             // An uneven share costs little, but a worker without a partition does nothing.
             logger.log(
                 level: workers > count ? .warning : .info, "Cannot add partitions to the task topic", metadata: metadata

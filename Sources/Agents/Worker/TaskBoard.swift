@@ -152,7 +152,8 @@ package struct TaskBoard: Sendable {
         for agent in agentStates.keys {
             while let ticket = agentStates[agent]?.queue.popFirst() { tickets.append(ticket) }
         }
-        (backlog, waitingBytes) = ([:], 0)
+        backlog = [:]
+        waitingBytes = 0
         for ticket in tickets where !revoked.contains(ticket.record.topicPartition) { enqueue(ticket) }
     }
 
@@ -187,7 +188,8 @@ package struct TaskBoard: Sendable {
         if waitingBytes >= limits.waitingBytes / 2, let task, task.workflow != nil,
             task.input.utf8.count > TaskBoard.smallInput
         {
-            (ticket.record.value, ticket.needsInput) = (nil, true)
+            ticket.record.value = nil
+            ticket.needsInput = true
             ticket.task?.input = ""
         }
         enqueue(ticket)
@@ -230,7 +232,8 @@ package struct TaskBoard: Sendable {
 
     /// Moves a dequeued record to a later phase, or forgets it if the phase is `nil`.
     mutating func move(_ ticket: Ticket, to phase: Phase?) {
-        let (place, offset) = (ticket.record.topicPartition, ticket.record.offset)
+        let place = ticket.record.topicPartition
+        let offset = ticket.record.offset
         switch running[place]?[offset] {
         case nil: return
         case .probation:
@@ -247,7 +250,8 @@ package struct TaskBoard: Sendable {
 
     /// Frees a suspect's place in the quarantine. The record keeps its slot.
     mutating func endProbation(of ticket: Ticket) {
-        let (place, offset) = (ticket.record.topicPartition, ticket.record.offset)
+        let place = ticket.record.topicPartition
+        let offset = ticket.record.offset
         guard running[place]?[offset] == .probation else { return }
         running[place]?[offset] = .active
         quarantine.finish(crashes: ticket.crashes)

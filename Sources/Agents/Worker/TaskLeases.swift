@@ -46,7 +46,10 @@ package final class TaskLeases: Sendable {
     /// - Parameter startTime: The time at which the process started, in milliseconds since 1970, as it reports it in
     ///   gossip.
     package init(cluster: OrchestraClient, worker: String, startTime: Int64, isAlive: @escaping Liveness) {
-        (self.cluster, self.worker, self.startTime, self.isAlive) = (cluster, worker, startTime, isAlive)
+        self.cluster = cluster
+        self.worker = worker
+        self.startTime = startTime
+        self.isAlive = isAlive
     }
 
     private static func key(of record: ConsumedRecord) -> String {
@@ -84,7 +87,8 @@ package final class TaskLeases: Sendable {
 
     /// Remembers a task that is about to run, so that ``renew()`` includes it.
     func begin(_ ticket: TaskBoard.Ticket, _ task: AgentTask) {
-        let (key, start) = (TaskLeases.key(of: ticket.record), start(of: ticket, task))
+        let key = TaskLeases.key(of: ticket.record)
+        let start = start(of: ticket, task)
         running.withLock { $0[key, default: [:]][start.offset] = start }
     }
 

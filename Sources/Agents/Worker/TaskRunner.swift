@@ -95,9 +95,11 @@ struct TaskRunner: Sendable {
             throw TaskAbandoned()
         }
         guard let crashes else { return nil }
-        let (worker, maximum) = (TaskLeases.worker(of: lease), Quarantine<AgentTask>.maximumCrashes)
+        let worker = TaskLeases.worker(of: lease)
+        let maximum = Quarantine<AgentTask>.maximumCrashes
         var result = execution.interruptedResult(task, "The worker \(worker) crashed during the attempt.")
-        (result.worker, result.errorCode) = (worker, OrchestraError.Code.workerCrashed.rawValue)
+        result.worker = worker
+        result.errorCode = OrchestraError.Code.workerCrashed.rawValue
         // The attempt cannot have started before its task or its process.
         result.startedAt = max(task.createdAt, Timestamp(millisecondsSinceEpoch: TaskLeases.startTime(of: lease)))
         guard crashes >= maximum - 1 else { return (result, nil) }
@@ -108,7 +110,9 @@ struct TaskRunner: Sendable {
         logger.error(
             "A task keeps crashing workers and has failed",
             metadata: ["task": "\(task.taskId)", "agent": "\(task.agent)"])
-        (result.error, result.errorCode, result.retryAfterMilliseconds) = (reason, code, nil)
+        result.error = reason
+        result.errorCode = code
+        result.retryAfterMilliseconds = nil
         return (result, deadLetter(record, code: code, reason: reason, attempts: result.attempts))
     }
 

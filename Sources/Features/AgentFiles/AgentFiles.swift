@@ -55,7 +55,8 @@ package enum AgentFiles {
         ) {
             first, _ in first
         }
-        var (names, definitions): (Set<String>, [(name: String, root: YAMLValue)]) = (Set(existing.map(\.name)), [])
+        var names: Set<String> = Set(existing.map(\.name))
+        var definitions: [(name: String, root: YAMLValue)] = []
         for (path, text) in files {
             let root = try YAMLValue(parsing: text, path: path)
             try root.checkKeys(root["team"] == nil ? agentKeys : TeamFile(root).keys())
@@ -132,7 +133,8 @@ package enum AgentFiles {
     private static func approval(_ value: YAMLValue) throws(OrchestraError) -> ToolApproval {
         if value.isMapping { try value.checkKeys(["approvers", "timeout"]) }
         let field = value.isMapping ? try value.required("approvers") : value
-        let (group, timeout) = (try field.text(), try value["timeout"]?.duration() ?? .days(1))
+        let group = try field.text()
+        let timeout = try value["timeout"]?.duration() ?? .days(1)
         guard (try? field.boolean()) == nil else {
             throw field.problem(
                 "\"\(group)\" does not say who approves.", "Write the name of a group, or \"confirm\" to ask the user.")

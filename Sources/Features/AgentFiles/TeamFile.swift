@@ -38,7 +38,8 @@ struct TeamFile {
     ///
     /// - Parameter agents: The descriptions of all agents and teams, by name.
     func team(named name: String, among agents: [String: String]) throws(OrchestraError) -> Team {
-        let (pattern, conditions) = (try pattern(agents), try conditions())
+        let pattern = try pattern(agents)
+        let conditions = try conditions()
         if let problem = pattern.problem(ofTeam: name, until: conditions) { throw root.problem(problem) }
         let limits = root["limits"]
         try limits?.checkKeys(["maxTokens", "maxCost"])
@@ -59,7 +60,8 @@ struct TeamFile {
             return Reference(name: name, description: description)
         }
         let members = try root.required("members").list().map(member)
-        let (model, instructions) = (try root["model"]?.text(), try root["instructions"]?.text() ?? "")
+        let model = try root["model"]?.text()
+        let instructions = try root["instructions"]?.text() ?? ""
         switch try kind() {
         case .sequential: return .sequential(members)
         case .concurrent: return .concurrent(members, summarizer: try root["summarizer"].map(member))
@@ -110,7 +112,8 @@ struct TeamFile {
             members[name] = ((try root["members"]?.list() ?? []) + [root["summarizer"]]).compactMap { try? $0?.text() }
         }
         for (name, root) in files {
-            var (pending, seen): ([String], Set<String>) = (members[name] ?? [], [])
+            var pending: [String] = members[name] ?? []
+            var seen: Set<String> = []
             while let next = pending.popLast() {
                 guard next != name else {
                     throw root.problem("The team \"\(name)\" contains itself.", "Remove it from its members.")

@@ -46,7 +46,9 @@ struct YAMLValue {
     }
 
     private init(_ node: Node, _ path: String, label: String) {
-        (self.node, self.path, self.label) = (node, path, label)
+        self.node = node
+        self.path = path
+        self.label = label
     }
 
     var isMapping: Bool { node.mapping != nil }

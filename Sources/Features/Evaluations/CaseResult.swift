@@ -54,14 +54,20 @@ public struct CaseResult: Codable, Sendable, Hashable {
     /// Creates the result of a case that has not run.
     init(_ source: Rehearsal.Source) {
         switch source {
-        case .given(let given): (id, input) = (given.id ?? "", given.input)
-        case .recorded(let conversation, let turn): (id, input) = ("\(conversation)#\(turn)", "")
+        case .given(let given):
+            id = given.id ?? ""
+            input = given.input
+        case .recorded(let conversation, let turn):
+            id = "\(conversation)#\(turn)"
+            input = ""
         }
     }
 
     init(_ rehearsal: Rehearsal.Result) {
         let original = rehearsal.original
-        (id, input, model) = (original.id ?? "", original.input, rehearsal.model)
+        id = original.id ?? ""
+        input = original.input
+        model = rehearsal.model
         recorded = Response(
             answer: original.expected, toolCalls: original.toolCalls ?? [], usage: original.usage,
             milliseconds: original.milliseconds)
@@ -84,7 +90,8 @@ public struct CaseResult: Codable, Sendable, Hashable {
             text.utf8.count <= size ? text : text.truncated(toBytes: size) + "…"
         }
         var result = self
-        (result.input, result.judgment) = (short(input, 2_000), judgment.map { short($0, 1_000) })
+        result.input = short(input, 2_000)
+        result.judgment = judgment.map { short($0, 1_000) }
         for side in [\CaseResult.recorded, \.candidate] {
             result[keyPath: side].answer = self[keyPath: side].answer.map { short($0, 4_000) }
             result[keyPath: side].toolCalls = self[keyPath: side].toolCalls.map { call in

@@ -63,7 +63,9 @@ public struct Evaluation: Workflow, DerivedWorkflow {
 
     /// Creates an evaluation that changes nothing. Each parameter sets the property of the same name.
     public init(agent: String, conversations: [String]? = nil, cases: [EvaluationCase]? = nil) {
-        (self.agent, self.conversations, self.cases) = (agent, conversations, cases)
+        self.agent = agent
+        self.conversations = conversations
+        self.cases = cases
     }
 
     /// An evaluation has a low priority, so that it does not delay real conversations.
@@ -120,7 +122,9 @@ public struct Evaluation: Workflow, DerivedWorkflow {
         -> CaseResult
     {
         var rehearsal = Rehearsal(source)
-        (rehearsal.instructions, rehearsal.model, rehearsal.input) = (instructions, model, input)
+        rehearsal.instructions = instructions
+        rehearsal.model = model
+        rehearsal.input = input
         rehearsal.budget = budget.map { Budget(name: context.id, limit: $0, perTenant: true) }
         var result = CaseResult(source)
         do {
@@ -133,7 +137,8 @@ public struct Evaluation: Workflow, DerivedWorkflow {
             let task = Judge(result: result, rubric: rubric, model: judgeModel, budget: rehearsal.budget)
             let verdict = try await context.executeActivity(
                 Judge.activity, task, step: "\(step), judge", timeout: .hours(1))
-            (result.scores[Judge.scoreName], result.judgment) = (verdict.score, verdict.reason)
+            result.scores[Judge.scoreName] = verdict.score
+            result.judgment = verdict.reason
         } catch let error as OrchestraError {
             result.error = error.message
         }
@@ -147,7 +152,10 @@ private final class ProgressCounter: Sendable {
     private let total: Int
     private let context: WorkflowContext
 
-    init(total: Int, _ context: WorkflowContext) { (self.total, self.context) = (total, context) }
+    init(total: Int, _ context: WorkflowContext) {
+        self.total = total
+        self.context = context
+    }
 
     func publish(adding cases: Int) throws(OrchestraError) {
         let count = completed.withLock { count in

@@ -54,7 +54,8 @@ public struct EvaluationReport: Codable, Sendable, Hashable {
     public let meanScores: [String: Double]
 
     init(agent: String, cases: [CaseResult]) {
-        (self.agent, self.cases) = (agent, cases)
+        self.agent = agent
+        self.cases = cases
         effectTotals = Dictionary(grouping: cases.flatMap(\.effects), by: \.action).sorted { $0.key < $1.key }.map {
             action, changes in
             func count(_ kind: EffectChange.Kind) -> Int { changes.count { $0.kind == kind } }
@@ -64,7 +65,8 @@ public struct EvaluationReport: Codable, Sendable, Hashable {
         }
         // A case that ended early would make the candidate look cheaper and faster than it is.
         let answered = cases.filter { $0.candidate.answer != nil }
-        (recorded, candidate) = (Totals(answered.map(\.recorded)), Totals(answered.map(\.candidate)))
+        recorded = Totals(answered.map(\.recorded))
+        candidate = Totals(answered.map(\.candidate))
         meanScores = Dictionary(grouping: cases.flatMap(\.scores), by: \.key).mapValues {
             $0.reduce(0) { $0 + $1.value } / Double($0.count)
         }

@@ -47,15 +47,19 @@ extension OrchestraClient {
     {
         var found: [WorkflowSnapshot] = []
         for name in ConversationOverview.workflowNames {
-            var (filter, cursor, count): (WorkflowFilter, String?, Int) = (filter, nil, 0)
-            (filter.name, filter.attributes[ConversationOverview.agentAttribute]) = (name, agent)
+            var filter: WorkflowFilter = filter
+            var cursor: String? = nil
+            var count: Int = 0
+            filter.name = name
+            filter.attributes[ConversationOverview.agentAttribute] = agent
             repeat {
                 let page = try await workflows(matching: filter, limit: min(limit - count, 1_000), after: cursor)
                 guard !page.isIncomplete else {
                     throw OrchestraError(.unavailable, "A partition is moving.", nextStep: "Try again in a moment.")
                 }
                 found += page.workflows
-                (cursor, count) = (page.next, count + page.workflows.count)
+                cursor = page.next
+                count = count + page.workflows.count
             } while cursor != nil && count < limit
         }
         return found.sorted { $0.acceptedAt > $1.acceptedAt }.prefix(limit).map(\.workflowID)
@@ -69,7 +73,8 @@ extension Evaluation {
                 .notFound, "No conversation of the agent \"\(agent.prefix(100))\" is selected.",
                 nextStep: "Check the agent's name, the tenant and the filter.")
         }
-        let (names, size) = (scorers ?? [], (conversations?.count ?? 0) + (cases?.count ?? 0))
+        let names = scorers ?? []
+        let size = (conversations?.count ?? 0) + (cases?.count ?? 0)
         let rules: [(holds: Bool, text: String)] = [
             ([agent, candidate ?? agent].allSatisfy(Agent.isValid), "An agent's name is invalid."),
             (

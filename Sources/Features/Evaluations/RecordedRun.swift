@@ -72,7 +72,8 @@ extension RecordedRun {
         async throws(OrchestraError)
     {
         let id = history.snapshot.workflowID
-        let (blobs, transcript) = (cluster.blobs(of: id), try await cluster.recordedTranscript(of: id))
+        let blobs = cluster.blobs(of: id)
+        let transcript = try await cluster.recordedTranscript(of: id)
         let isConversation = ConversationOverview.workflowNames.contains(history.snapshot.workflow)
         for step in history.steps where step.value != nil || step.failure != nil {
             let request = step.request
@@ -98,7 +99,8 @@ extension RecordedRun {
         }
         add(transcript)
         if isRoot, isConversation, !history.snapshot.isFinished, history.steps.first?.request.adoptsCaller ?? true {
-            (messages, output) = (transcript.inputs, transcript.lastAnswer)
+            messages = transcript.inputs
+            output = transcript.lastAnswer
             // Only the results of the calls show what the approvers of earlier turns decided.
             decisions += transcript.toolCalls.filter { $0.effect != nil }.map {
                 let approval = Approval(isApproved: $0.rejectionNote == nil, note: $0.rejectionNote)
@@ -143,7 +145,8 @@ extension OrchestraClient {
     public func recordedRun(of id: String) async throws(OrchestraError) -> RecordedRun {
         try require(.manage, to: "export a workflow")
         let history = try await history(of: id)
-        let (snapshot, blobs) = (history.snapshot, blobs(of: history.snapshot.workflowID))
+        let snapshot = history.snapshot
+        let blobs = blobs(of: history.snapshot.workflowID)
         var run = RecordedRun(
             workflow: snapshot.workflow, error: snapshot.status == .failed ? snapshot.error : nil,
             input: Payload(text: try await blobs.resolve(history.input.text), isJSON: history.input.isJSON))

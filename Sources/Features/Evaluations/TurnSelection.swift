@@ -20,7 +20,8 @@ struct TurnSelection: Codable, Sendable {
         var turns: [Turn] = []
         for name in selection.conversations {
             let match = name.wholeMatch(of: /(.+)#([0-9]{1,9})/)
-            let (id, wanted) = (match.map { String($0.1) } ?? name, match.flatMap { Int($0.2) })
+            let id = match.map { String($0.1) } ?? name
+            let wanted = match.flatMap { Int($0.2) }
             do throws(OrchestraError) {
                 let key = try context.cluster.grain(WorkflowGrain.self, key: id).id.key
                 let answered = try await context.cluster.recordedTranscript(of: key, largeMessageBytes: 0).answeredTurns

@@ -78,7 +78,8 @@ public struct BatchOperation: Workflow {
     private func apply(_ sweep: Sweep, named name: String, _ report: inout Report, _ context: WorkflowContext)
         async throws
     {
-        var (cursor, page): (GrainSearch.Place?, Int) = (nil, 0)
+        var cursor: GrainSearch.Place? = nil
+        var page: Int = 0
         repeat {
             try publish(report, context)
             page += 1

@@ -26,7 +26,8 @@ enum BatchTask: Codable, Sendable {
     }
 
     private func perform(_ context: ActivityContext) async throws -> Outcome {
-        let (cluster, tenant) = (context.cluster, Tenant(owning: context.workflowID))
+        let cluster = context.cluster
+        let tenant = Tenant(owning: context.workflowID)
         var outcome = Outcome()
         switch self {
         case .count(let sweeps):

@@ -15,10 +15,12 @@ package enum Sweep: Codable, Sendable {
 
     /// Returns the number of matches.
     package func count(_ cluster: OrchestraClient) async throws(OrchestraError) -> Int {
-        var (count, cursor): (Int, GrainSearch.Place?) = (0, nil)
+        var count: Int = 0
+        var cursor: GrainSearch.Place? = nil
         repeat {
             let page = try await matches(after: cursor, limit: 1_000, cluster)
-            (count, cursor) = (count + page.keys.count, page.next)
+            count = count + page.keys.count
+            cursor = page.next
         } while cursor != nil
         return count
     }
@@ -49,7 +51,8 @@ package enum Sweep: Codable, Sendable {
             // A turn can time out only because its silo is busy.
             if error.code == .turnTimedOut { throw OrchestraError(.unavailable, error.message, cause: error) }
             guard error.isDefiniteRejection else { throw error.retryableIfTimedOut }
-            (report.skipped, report.errors) = (1, ["\(key): \(error.message.truncated(toBytes: 300))"])
+            report.skipped = 1
+            report.errors = ["\(key): \(error.message.truncated(toBytes: 300))"]
         }
         return report
     }
@@ -81,7 +84,8 @@ package enum Sweep: Codable, Sendable {
             // Sessions and shared memories have the data of several users, so only effects have an owner.
             if let user, type == EffectRecord.type.name { search.owners = Sweep.owners(named: user, cluster) }
         }
-        (search.tenant, search.after) = (tenant, cursor)
+        search.tenant = tenant
+        search.after = cursor
         let found: FoundGrains
         do { found = try await cluster.find(search, timeout: .seconds(30)) } catch { throw error.retryableIfTimedOut }
         guard found.isComplete else {

@@ -26,7 +26,10 @@ struct CollectionTables {
             "SELECT id FROM \(schema).collections WHERE tenant = $1 AND name = $2 \(isLocked ? "FOR UPDATE" : "")",
             collection.tenant ?? "", collection.name)
         guard let id = rows.first.flatMap({ Int($0[0]) }) else { return nil }
-        (self.connection, self.schema, self.id, dimensions) = (connection, schema, id, collection.dimensions)
+        self.connection = connection
+        self.schema = schema
+        self.id = id
+        dimensions = collection.dimensions
     }
 
     /// Finds or creates a collection's tables, and locks the collection.
@@ -78,7 +81,9 @@ struct CollectionTables {
     }
 
     func insert(_ written: [VectorDocument]) throws {
-        var (documentRows, chunkRows, ids): ([JSONValue], [JSONValue], Set<[UInt8]>) = ([], [], [])
+        var documentRows: [JSONValue] = []
+        var chunkRows: [JSONValue] = []
+        var ids: Set<[UInt8]> = []
         for document in written.reversed() where ids.insert(Array(document.id.utf8)).inserted {
             let metadata = JSONValue.object(document.metadata.mapValues(JSONValue.string))
             documentRows.append([

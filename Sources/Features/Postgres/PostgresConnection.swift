@@ -109,7 +109,9 @@ final class PostgresPool: Sendable {
 
     /// Creates a pool whose connections each run `prepare` first.
     init(url: String, size: Int, prepare: @escaping @Sendable (PostgresConnection) throws -> Void) {
-        (self.url, self.prepare, slots) = (url, prepare, (0..<size).map { _ in Slot() })
+        self.url = url
+        self.prepare = prepare
+        slots = (0..<size).map { _ in Slot() }
         loads = Mutex(Array(repeating: 0, count: size))
     }
 

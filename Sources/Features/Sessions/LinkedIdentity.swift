@@ -88,7 +88,8 @@ struct LinkCode: Grain, Codable {
 
     static let handlers = Handlers<Self> {
         Command(Issue.self) { code, issue, turn in
-            (code.link, code.expiresAt) = (issue.link, turn.now + lifetime)
+            code.link = issue.link
+            code.expiresAt = turn.now + lifetime
             try turn.schedule("expire", at: turn.now + lifetime)
             return turn.now + lifetime
         }

@@ -120,7 +120,9 @@ struct SessionGrain: ErasableGrain, Codable, BuiltInGrain {
         }
         Command(Renew.self) { session, renew, turn in
             try session.change(renew.id, &turn) {
-                ($0.subscriber, $0.grant, $0.disabledReason) = (renew.subscriber, renew.grant, nil)
+                $0.subscriber = renew.subscriber
+                $0.grant = renew.grant
+                $0.disabledReason = nil
             }
         }
         Command(Disable.self) { session, disable, turn in

@@ -16,7 +16,9 @@ package struct Subscriber: Codable, Sendable, Hashable {
     private var isUnrestricted = false
 
     package init(_ caller: Caller) {
-        (owner, user, groups) = (caller.ownerID, caller.user?.percentEncoded(), caller.groups)
+        owner = caller.ownerID
+        user = caller.user?.percentEncoded()
+        groups = caller.groups
         readsAllWorkflows = caller.has(.read) || caller.has(.manage)
         seesAllApprovals = caller.has(.anyGroup)
         isInEveryGroup = caller.has(.anyGroup) && caller.has(.decide)
@@ -26,7 +28,8 @@ package struct Subscriber: Codable, Sendable, Hashable {
     /// Creates the subscriber for a subscription that a member makes for a group. It never includes the member's
     /// personal notifications.
     init(group: String, createdBy member: Subscriber) {
-        (groups, readsAllWorkflows) = ([group], member.readsAllWorkflows)
+        groups = [group]
+        readsAllWorkflows = member.readsAllWorkflows
     }
 
     func isMember(of group: String) -> Bool { isInEveryGroup || groups.contains(group) }

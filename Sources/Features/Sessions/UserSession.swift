@@ -66,7 +66,9 @@ public struct UserSession: Sendable {
                 .forbidden, "You are not a member of the group \"\(group.prefix(100))\".",
                 nextStep: "Use a key or token that names the group.")
         }
-        (self.cluster, self.caller, self.group) = (cluster, caller, group)
+        self.cluster = cluster
+        self.caller = caller
+        self.group = group
         grain = try cluster.grain(SessionGrain.self, key: SessionGrain.key(of: caller, group: group))
     }
 
@@ -203,7 +205,8 @@ public struct UserSession: Sendable {
                 return InboxPage(entries: [], cursor: cursor, hasMore: true, missedCount: 0)
             }
         }
-        let (reader, end) = (Subscriber(caller), stored.last?.sequence ?? cursor)
+        let reader = Subscriber(caller)
+        let end = stored.last?.sequence ?? cursor
         // Several credentials share a session, so the one that reads can have fewer rights than the one that
         // subscribed.
         let entries = stored.filter { reader.mayRead($0.notification) }.map {

@@ -43,7 +43,8 @@ struct GroupChat {
 
     /// Returns the next speaker, or `nil` if the discussion is over.
     private func nextSpeaker(_ discussion: inout Discussion) async throws -> TeamDefinition.Member? {
-        let (members, turn) = (discussion.team.members, discussion.memberMessageCount + 1)
+        let members = discussion.team.members
+        let turn = discussion.memberMessageCount + 1
         let previous = discussion.messages.last { $0.role == .assistant }?.name
         let successor = members[((members.firstIndex { $0.name == previous } ?? -1) + 1) % members.count]
         switch method {

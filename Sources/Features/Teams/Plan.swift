@@ -74,7 +74,8 @@ public struct Plan: Codable, Sendable, Hashable {
                 reason: "The task \"\(task.id)\" depends on \"\(unknown.prefix(100))\", which is neither in this plan "
                     + "nor completed.")
         }
-        var (ordered, rest): ([Task], [Task]) = ([], tasks)
+        var ordered: [Task] = []
+        var rest: [Task] = tasks
         while let index = rest.firstIndex(where: { ids.isDisjoint(with: $0.dependsOn ?? []) }) {
             ids.remove(rest[index].id)
             ordered.append(rest.remove(at: index))

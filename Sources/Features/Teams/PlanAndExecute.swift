@@ -36,7 +36,8 @@ struct PlanAndExecute {
     private var isOver = false
 
     init(_ options: Options, _ discussion: Discussion) {
-        (self.options, self.discussion) = (options, discussion)
+        self.options = options
+        self.discussion = discussion
         dialog = discussion.request(for: nil)
         dialog.history.insert(.user("Your agents are:\n\(discussion.team.roster)"), at: 0)
     }
@@ -147,8 +148,10 @@ struct PlanAndExecute {
     /// Runs each task as soon as its dependencies have completed, and prepares the report for the manager.
     private mutating func execute(_ tasks: [Plan.Task]) async throws {
         for task in tasks { results[task.id] = nil }
-        var (running, ended): ([String: AgentLimits], [String: Contribution]) = ([:], [:])
-        var (unreported, steering): (_, String?) = (tasks[...], nil)
+        var running: [String: AgentLimits] = [:]
+        var ended: [String: Contribution] = [:]
+        var unreported: _ = tasks[...]
+        var steering: String? = nil
         try await withThrowingTaskGroup(of: (String, Contribution).self) { group in
             while true {
                 // Other conditions wait for the messages of earlier tasks, but a slow task must not extend the timeout.
@@ -168,7 +171,8 @@ struct PlanAndExecute {
                 }
                 try report(tasks, running: Set(running.keys), ended)
                 guard let (id, contribution) = try await group.next() else { return }
-                (running[id], ended[id]) = (nil, contribution)
+                running[id] = nil
+                ended[id] = contribution
                 if !contribution.isFailure { results[id] = PlanAndExecute.shortened(contribution.text) }
                 discussion.charge(contribution)
                 // The messages are added in the plan's order, so that the transcript does not depend on timing.

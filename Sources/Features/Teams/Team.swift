@@ -85,7 +85,10 @@ public struct Person: TeamMember, Codable, Hashable {
     ///   - timeout: The time to wait for each answer. After it, a discussion continues without the person, and a plan
     ///     counts as rejected. The default is one day.
     public init(_ name: String, description: String = "", group: String? = nil, timeout: Duration = .days(1)) {
-        (self.name, self.description, self.group, self.timeout) = (name, description, group, timeout)
+        self.name = name
+        self.description = description
+        self.group = group
+        self.timeout = timeout
     }
 }
 

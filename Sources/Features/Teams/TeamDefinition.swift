@@ -13,7 +13,9 @@ struct TeamDefinition: Codable, Sendable {
         var person: Person?
 
         init(_ member: any TeamMember) {
-            (name, description, person) = (member.name, member.description, member as? Person)
+            name = member.name
+            description = member.description
+            person = member as? Person
         }
     }
 

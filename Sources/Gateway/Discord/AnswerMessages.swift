@@ -12,7 +12,10 @@ struct AnswerMessages: Sendable {
 
     var lastID: String? { parts.last?.id }
 
-    init(to question: IncomingMessage, api: DiscordAPI) { (self.question, self.api) = (question, api) }
+    init(to question: IncomingMessage, api: DiscordAPI) {
+        self.question = question
+        self.api = api
+    }
 
     /// Finds the messages that an earlier leader has posted for this answer. A nonce would find them only for a few
     /// minutes.
@@ -33,7 +36,8 @@ struct AnswerMessages: Sendable {
     /// - Parameter isFinal: Whether surplus messages are deleted. A draft keeps them, because Discord would ignore a
     ///   new message with the same nonce.
     mutating func show(_ text: String, isFinal: Bool) async throws {
-        let (channel, contents) = (question.answerChannel, text.messageParts)
+        let channel = question.answerChannel
+        let contents = text.messageParts
         let flags = ["flags": JSONValue.integer(AnswerMessages.suppressEmbeds)]
         for (index, content) in contents.enumerated() {
             if index == parts.count {

@@ -94,7 +94,8 @@ struct ApprovalButtons: Sendable {
             parts.1 == "reject" || request.rendered.isComplete,
             try await isCurrent(request)
         else { throw OrchestraError(.notFound, "This approval request is unknown or has expired.") }
-        let (user, isApproved) = (try await bot.user(for: interaction.sender), parts.1 == "approve")
+        let user = try await bot.user(for: interaction.sender)
+        let isApproved = parts.1 == "approve"
         let isConfirmation = request.approvers == ApprovalButtons.confirmationGroup
         guard isConfirmation || !user.caller.groups.isEmpty else {
             throw OrchestraError(.forbidden, "You do not have a role that may decide this request.")

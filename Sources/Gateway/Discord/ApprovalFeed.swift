@@ -56,7 +56,8 @@ struct ApprovalFeed: Sendable {
     }
 
     private func handle(_ entry: UserSession.InboxEntry) async throws {
-        let (notification, data) = (entry.notification, entry.notification.data)
+        let notification = entry.notification
+        let data = entry.notification.data
         func text(_ name: String) -> String { data[name]?.stringValue ?? "" }
         try await bot.attempt("post an approval request") {
             let key = ApprovalButtons.key(ofApproval: text("approvalId"), server: server)

@@ -11,7 +11,9 @@ struct Bot: Sendable {
     let api: DiscordAPI
 
     init(gateway: GatewayContext, settings: DiscordSettings, leadership: Leadership) {
-        (self.gateway, self.settings, self.leadership) = (gateway, settings, leadership)
+        self.gateway = gateway
+        self.settings = settings
+        self.leadership = leadership
         api = DiscordAPI(settings, logger: gateway.logger) { leadership.isCurrent }
     }
 

@@ -31,7 +31,9 @@ final class DiscordAPI: Sendable {
     private let resources = KeyedSerialQueue()
 
     init(_ settings: DiscordSettings, logger: Logger, isLeader: @escaping @Sendable () -> Bool) {
-        (self.settings, self.logger, self.isLeader) = (settings, logger, isLeader)
+        self.settings = settings
+        self.logger = logger
+        self.isLeader = isLeader
         http = HTTPClient(
             .init(
                 maximumResponseSize: DiscordAPI.maximumFileSize,

@@ -49,7 +49,8 @@ final class DiscordConnection: Sendable {
     private let state: Mutex<State>
 
     init(_ bot: Bot, resuming session: DiscordSession?, into dispatches: DispatchBuffer) {
-        (self.bot, self.dispatches) = (bot, dispatches)
+        self.bot = bot
+        self.dispatches = dispatches
         state = Mutex(State(session: session))
     }
 
@@ -163,7 +164,8 @@ final class DiscordConnection: Sendable {
 
     /// Passes an event on. Returns `false` if there is no room for it, in which case resuming will replay it.
     private func accept(_ frame: JSONValue) -> Bool {
-        let (name, data) = (frame["t"]?.stringValue ?? "", frame["d"] ?? .null)
+        let name = frame["t"]?.stringValue ?? ""
+        let data = frame["d"] ?? .null
         var session = state.withLock { $0.session }
         if name == "READY" {
             session = DiscordSession(

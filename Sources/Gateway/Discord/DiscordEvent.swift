@@ -12,7 +12,8 @@ struct Sender: Codable, Sendable {
         guard let user = json["author"] ?? json["member"]?["user"] ?? json["user"], let id = user["id"]?.stringValue,
             user["bot"] != true, json["webhook_id"]?.stringValue == nil
         else { return nil }
-        (self.id, server) = (id, json["guild_id"]?.stringValue)
+        self.id = id
+        server = json["guild_id"]?.stringValue
         // Every member has the role @everyone, whose id is that of the server.
         roles = (json["member"]?["roles"]?.arrayValue?.compactMap(\.stringValue) ?? []) + [server].compactMap(\.self)
     }
@@ -47,7 +48,9 @@ struct IncomingMessage: Codable, Sendable {
         guard let id = json["id"]?.stringValue, let channel = json["channel_id"]?.stringValue,
             let sender = Sender(json), IncomingMessage.writtenTypes.contains(json["type"])
         else { return nil }
-        (self.id, self.channel, self.sender) = (id, channel, sender)
+        self.id = id
+        self.channel = channel
+        self.sender = sender
         let content = json["content"]?.stringValue ?? ""
         let rest = content.replacing("<@\(botID)>", with: "").replacing("<@!\(botID)>", with: "").trimmed
         mentionsBot = json["mentions"]?.arrayValue?.contains { $0["id"]?.stringValue == botID } ?? false
@@ -84,7 +87,11 @@ struct Interaction: Codable, Sendable {
             let token = json["token"]?.stringValue, let sender = Sender(json), let data = json["data"],
             let channel = (json["channel_id"] ?? json["channel"]?["id"])?.stringValue
         else { return nil }
-        (self.id, self.application, self.token, self.channel, self.sender) = (id, application, token, channel, sender)
+        self.id = id
+        self.application = application
+        self.token = token
+        self.channel = channel
+        self.sender = sender
         switch json["type"]?.integerValue {
         case 2:
             let options = (data["options"]?.arrayValue ?? []).map { ($0["name"]?.text ?? "", $0["value"]?.text ?? "") }

@@ -131,7 +131,9 @@ struct EventRecord: Grain, Codable {
             return true
         }
         Command(Finish.self) { record, _, turn in
-            (record.event, record.delivery, record.isHandled) = (nil, nil, true)
+            record.event = nil
+            record.delivery = nil
+            record.isHandled = true
             try turn.schedule("expire", at: turn.now + .days(1))
             return NoReply()
         }
@@ -190,7 +192,8 @@ struct ChannelState: Grain, Codable {
             return bind.binding
         }
         Command(RecordAnswer.self) { channel, answer, turn in
-            (channel.lastAnswered, channel.lastAnswerPart) = (answer.message, answer.lastPart ?? channel.lastAnswerPart)
+            channel.lastAnswered = answer.message
+            channel.lastAnswerPart = answer.lastPart ?? channel.lastAnswerPart
             try turn.schedule("expire", at: turn.now + retention)
             return NoReply()
         }

@@ -50,7 +50,8 @@ struct DiscordSettings: Sendable {
                 : "Use one of: \(agents.joined(separator: ", "))."
             throw DiscordSettings.invalid("agent", advice)
         }
-        (self.token, self.agent) = (token, agent)
+        self.token = token
+        self.agent = agent
         // Servers inherit the defaults, so their settings come last.
         for (name, value) in values.sorted(by: { !$0.key.hasPrefix("server.") && $1.key.hasPrefix("server.") }) {
             try set(name, to: value)

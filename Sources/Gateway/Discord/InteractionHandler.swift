@@ -9,7 +9,10 @@ struct InteractionHandler: Sendable {
     private let interaction: Interaction
     private let bot: Bot
 
-    init(_ interaction: Interaction, _ bot: Bot) { (self.interaction, self.bot) = (interaction, bot) }
+    init(_ interaction: Interaction, _ bot: Bot) {
+        self.interaction = interaction
+        self.bot = bot
+    }
 
     /// Sends a deferred response, which Discord requires within three seconds. Returns `false` if it is too late.
     func acknowledge() async throws -> Bool {
@@ -25,7 +28,8 @@ struct InteractionHandler: Sendable {
 
     /// Performs the interaction, and replies.
     func respond(isAcknowledged: Bool) async throws {
-        var (reply, isRefused) = ("", false)
+        var reply = ""
+        var isRefused = false
         do {
             switch interaction.kind {
             case .button(let id): reply = try await ApprovalButtons(bot).press(id, interaction)
@@ -34,7 +38,8 @@ struct InteractionHandler: Sendable {
             }
         } catch let error as OrchestraError where error.code != .badConfiguration {
             try Task.checkCancellation()
-            (reply, isRefused) = ("Error: \(error.explanation)", true)
+            reply = "Error: \(error.explanation)"
+            isRefused = true
         }
         if isAcknowledged {
             do {

@@ -29,7 +29,8 @@ extension DiscordAPI {
 
     /// Returns the messages of a channel that follow a message, oldest first.
     func messages(in channel: String, after first: UInt64) async throws -> [JSONValue] {
-        var (messages, after): ([JSONValue], UInt64) = ([], first)
+        var messages: [JSONValue] = []
+        var after: UInt64 = first
         while true {
             let page =
                 try await send("GET /channels/{}/messages?after={}&limit=100", channel, "\(after)").arrayValue ?? []
@@ -52,7 +53,8 @@ extension StringProtocol {
 extension String {
     /// Splits a text into the contents of messages, at a line break or a space where possible.
     var messageParts: [String] {
-        var (parts, rest): ([String], Substring.UnicodeScalarView) = ([], self[...].unicodeScalars)
+        var parts: [String] = []
+        var rest: Substring.UnicodeScalarView = self[...].unicodeScalars
         while !rest.isEmpty {
             var length = 0
             var part = rest.prefix { scalar in

@@ -143,7 +143,8 @@ package final class Gateway: Service {
         }
         api.addDescription(to: &routes)
         var portLimits = HTTPPort.Limits(maximumConnections: limits.maximumConnections, idleTimeout: limits.idleTimeout)
-        (portLimits.maximumBodySize, portLimits.bodyTimeout) = (limits.maximumLargeBodySize, limits.bodyTimeout)
+        portLimits.maximumBodySize = limits.maximumLargeBodySize
+        portLimits.bodyTimeout = limits.bodyTimeout
         port = HTTPPort(
             host: configuration.host, port: configuration.port, limits: portLimits, routes: routes,
             browsers: configuration.browsers, tls: configuration.tls, isMeasured: true, logger: logger

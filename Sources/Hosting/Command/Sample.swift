@@ -94,7 +94,8 @@ private struct SampleModel: ChatCompletion {
         func call(_ tool: String, _ arguments: String) -> ChatMessage {
             ChatMessage(.assistant, "", toolCalls: [ToolCall(id: "call", name: tool, arguments: arguments)])
         }
-        let (last, hasResult) = (messages.last?.content ?? "", messages.last?.role == .tool)
+        let last = messages.last?.content ?? ""
+        let hasResult = messages.last?.role == .tool
         let order = last.firstMatch(of: /[0-9]{6}/)?.output ?? ""
         switch Role(rawValue: messages.first?.content ?? "") {
         case .orders where hasResult: return .assistant(last)

@@ -60,7 +60,10 @@ public struct Orchestra: Sendable {
         gatewayExtensions: [any GatewayExtension.Type] = [], model: (any ChatCompletion)? = nil,
         embeddingModel: (any EmbeddingModel)? = nil, vectorStore: (any VectorStore)? = nil
     ) {
-        (self.model, self.topics, self.embeddingModel, self.vectorStore) = (model, topics, embeddingModel, vectorStore)
+        self.model = model
+        self.topics = topics
+        self.embeddingModel = embeddingModel
+        self.vectorStore = vectorStore
         self.gatewayExtensions = [DiscordGateway.self] + gatewayExtensions
         hiddenGrains = Orchestra.runtimeGrains + self.gatewayExtensions.flatMap { $0.grains }
         self.grains = hiddenGrains + grains

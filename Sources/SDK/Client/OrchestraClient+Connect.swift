@@ -65,7 +65,9 @@ extension OrchestraClient {
 
         /// Creates a TLS configuration from the paths of three PEM files.
         public init(certificate: String, key: String, trustRoots: String) {
-            (self.certificate, self.key, self.trustRoots) = (certificate, key, trustRoots)
+            self.certificate = certificate
+            self.key = key
+            self.trustRoots = trustRoots
         }
     }
 }

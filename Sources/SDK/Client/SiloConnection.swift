@@ -14,7 +14,8 @@ package final class SiloConnection: GrainCallHandler {
     ///   - peers: The addresses of one or more silos.
     package init(network: PeerNetwork, peers: [HostAndPort]) {
         let client = CallClient(network: network, peers: peers, ownsNetwork: true)
-        (self.client, self.peers) = (client, peers)
+        self.client = client
+        self.peers = peers
         running = Task { try? await client.run() }
     }
 

@@ -198,7 +198,10 @@ public struct QueryContext: Sendable {
     package var elements: [Bytes]
 
     package init(grain: GrainID, version: UInt64, caller: Caller, elements: [Bytes] = []) {
-        (self.grain, self.version, self.caller, self.elements) = (grain, version, caller, elements)
+        self.grain = grain
+        self.version = version
+        self.caller = caller
+        self.elements = elements
     }
 }
 

@@ -81,16 +81,23 @@ public struct InMemoryTurn: Sendable {
             calls: any GrainCallHandler, now: @escaping @Sendable () -> ContinuousClock.Instant,
             blobStore: (any BlobStore)?
         ) {
-            (self.calls, self.now, self.blobStore) = (calls, now, blobStore)
+            self.calls = calls
+            self.now = now
+            self.blobStore = blobStore
         }
     }
 
     package init(
         _ request: GrainCallRequest, now: Timestamp, isNew: Bool, deadline: ContinuousClock.Instant, host: Host
     ) {
-        (grain, traceParent, callers) = (request.grain, request.traceParent, request.callers)
+        grain = request.grain
+        traceParent = request.traceParent
+        callers = request.callers
         caller = request.caller.visiting(request.grain.key)
-        (self.now, self.isNew, self.deadline, self.host) = (now, isNew, deadline, host)
+        self.now = now
+        self.isNew = isNew
+        self.deadline = deadline
+        self.host = host
     }
 
     /// A client for calling other grains of this grain's tenant. Its calls end at this turn's deadline at the latest.

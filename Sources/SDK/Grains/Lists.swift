@@ -182,7 +182,9 @@ package struct ReadElements: GrainQuery {
     }
 
     package init(list: String, first: Int, limit: Int) {
-        (self.list, self.first, self.limit) = (list, max(first, 0), limit)
+        self.list = list
+        self.first = max(first, 0)
+        self.limit = limit
     }
 
 }

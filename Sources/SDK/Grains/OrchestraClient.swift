@@ -28,7 +28,8 @@ public struct OrchestraClient: Sendable {
     }
 
     package init(handler: any GrainCallHandler, blobStore: (any BlobStore)?) {
-        (self.handler, self.blobStore) = (handler, blobStore)
+        self.handler = handler
+        self.blobStore = blobStore
     }
 
     /// A client with the same identity that is not confined to a tenant.
@@ -49,7 +50,8 @@ public struct OrchestraClient: Sendable {
         var client = self
         client.tenant = tenant
         if caller != .anonymous {
-            (client.handler, client.caller) = (IdentifiedCalls(next: handler, caller: caller), caller)
+            client.handler = IdentifiedCalls(next: handler, caller: caller)
+            client.caller = caller
         }
         return client
     }

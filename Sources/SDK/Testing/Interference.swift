@@ -29,7 +29,11 @@ final class Interference: Sendable {
 
     /// Starts to count boundaries, and crashes at the given one.
     func plan(crashAt target: (boundary: Boundary, number: Int)?) {
-        state.withLock { ($0.counts, $0.target, $0.isCounting) = ([:], target, true) }
+        state.withLock {
+            $0.counts = [:]
+            $0.target = target
+            $0.isCounting = true
+        }
     }
 
     /// Answers tool calls from a recording instead of running the tools.

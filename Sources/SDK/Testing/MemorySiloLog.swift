@@ -10,7 +10,9 @@ package struct MemorySiloLog: SiloLog {
     private let settings: [String: String]
 
     package init(log: MemoryLog, partitionCount: Int32, settings: [String: String] = [:]) {
-        (self.log, self.partitionCount, self.settings) = (log, partitionCount, settings)
+        self.log = log
+        self.partitionCount = partitionCount
+        self.settings = settings
     }
 
     package func create(_ topics: [TopicSpecification]) async throws(KafkaError) {}

@@ -30,7 +30,9 @@ final class TestAgents: Sendable {
                 entry.value, worker: "test", pool: entry.key, kernel: kernel, cluster: cluster,
                 now: now, logger: logger)
         }
-        (self.log, self.codec, self.interference) = (log, codec, interference)
+        self.log = log
+        self.codec = codec
+        self.interference = interference
     }
 
     /// Whether every task has finished.

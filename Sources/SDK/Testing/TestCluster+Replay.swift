@@ -94,7 +94,10 @@ private struct Replay {
     private let decisions: Recording<RecordedRun.Decision>
 
     init(run: RecordedRun, cluster: TestCluster, workflow: GrainReference<WorkflowGrain>) {
-        (self.run, self.cluster, self.workflow, decisions) = (run, cluster, workflow, Recording(run.decisions))
+        self.run = run
+        self.cluster = cluster
+        self.workflow = workflow
+        decisions = Recording(run.decisions)
     }
 
     func `continue`(until isDone: () async throws -> Bool) async throws {

@@ -128,9 +128,10 @@ final class TestWorld: GrainCallHandler {
             }
         }
         state.withLock { state in
-            (state.silo, state.agents, state.serving, state.tasks) = (
-                silo, workers, serving, [time, working, deleting]
-            )
+            state.silo = silo
+            state.agents = workers
+            state.serving = serving
+            state.tasks = [time, working, deleting]
             state.blobs = catalog.blobs
         }
         let end = ContinuousClock.now + TestWorld.waitTimeout
@@ -150,7 +151,12 @@ final class TestWorld: GrainCallHandler {
         let (serving, tasks) = state.withLock { state in
             // The client refers to this object, so it must be released.
             state.blobs.take()?.connect(nil)
-            defer { (state.silo, state.agents, state.serving, state.tasks) = (nil, nil, nil, []) }
+            defer {
+                state.silo = nil
+                state.agents = nil
+                state.serving = nil
+                state.tasks = []
+            }
             return (state.serving, state.tasks)
         }
         for task in tasks { task.cancel() }

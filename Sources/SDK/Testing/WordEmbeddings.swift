@@ -18,7 +18,8 @@ public struct WordEmbeddings: EmbeddingModel {
     ///   - dimensions: The length of the vectors. The default is 256.
     ///   - synonyms: Words that count as other words. The default is none.
     public init(id: String = "words", dimensions: Int = 256, synonyms: [String: String] = [:]) {
-        (defaultModel, self.dimensions) = (id, max(dimensions, 1))
+        defaultModel = id
+        self.dimensions = max(dimensions, 1)
         self.synonyms = Dictionary(synonyms.flatMap { zip(BM25.terms(in: $0.key), BM25.terms(in: $0.value)) }) {
             min($0, $1)
         }

@@ -163,7 +163,8 @@ extension WorkflowContext {
     ) async throws -> String {
         var command = StepCommand(
             StepRequest(step, .agent, agent, input: try offload(input), timeout: timeout), isSame: { _ in true })
-        (command.request.retry, command.isSingleTask) = (retry, true)
+        command.request.retry = retry
+        command.isSingleTask = true
         return try await text(command)
     }
 }

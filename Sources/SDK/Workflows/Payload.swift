@@ -11,7 +11,8 @@ package struct Payload: Codable, Sendable, Hashable {
     static let empty = Payload(text: "", isJSON: false)
 
     package init(text: String, isJSON: Bool) {
-        (self.text, self.isJSON) = (text, isJSON)
+        self.text = text
+        self.isJSON = isJSON
     }
 
     /// Stores a string as plain text and any other value as JSON.

@@ -59,7 +59,8 @@ public struct RetryPolicy: Codable, Sendable, Hashable {
 
     /// Returns the delay after a number of failed attempts, from 1. It is at most a year.
     func delay(afterFailures failures: Int) -> Duration {
-        let (limit, second) = (min(max(maximumInterval, .zero), .days(365)), Duration.seconds(1))
+        let limit = min(max(maximumInterval, .zero), .days(365))
+        let second = Duration.seconds(1)
         let growth = pow(backoffCoefficient >= 1 ? backoffCoefficient : 1, Double(failures - 1))
         let seconds = initialInterval > .zero ? initialInterval / second * growth : 0
         return seconds < limit / second ? .milliseconds(Int64((seconds * 1_000).rounded())) : limit

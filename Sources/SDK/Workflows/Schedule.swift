@@ -85,8 +85,12 @@ public struct Schedule: Workflow, InternalProperties {
         _ workflow: String, input: JSONValue? = nil, cron: String, timeZone: String? = nil, overlap: Overlap? = nil,
         catchUp: CatchUp? = nil
     ) throws(OrchestraError) {
-        (self.workflow, self.input, self.cron, self.timeZone) = (workflow, input, cron, timeZone)
-        (self.overlap, self.catchUp) = (overlap, catchUp)
+        self.workflow = workflow
+        self.input = input
+        self.cron = cron
+        self.timeZone = timeZone
+        self.overlap = overlap
+        self.catchUp = catchUp
         _ = try CronTimes(cron, timeZone: timeZone)
         guard workflow != Schedule.name else {
             throw OrchestraError(
@@ -147,7 +151,8 @@ public struct Schedule: Workflow, InternalProperties {
                 step: "register",
                 timeout: .days(365))
         }
-        var (schedule, lastFailure) = (self, "")
+        var schedule = self
+        var lastFailure = ""
         let catchUp = catchUp ?? (overlap == .queue ? .all : .once)
         var handled = lastTime ?? context.now
         for round in 1...Schedule.rounds {
@@ -180,7 +185,9 @@ public struct Schedule: Workflow, InternalProperties {
 
     /// Starts the workflow for one start time, as the overlap policy allows.
     private mutating func startWorkflow(_ context: WorkflowContext, round: Int) async throws {
-        let (name, input, step) = (workflow, try context.offload(Payload(input ?? [:])), "start \(round)")
+        let name = workflow
+        let input = try context.offload(Payload(input ?? [:]))
+        let step = "start \(round)"
         if overlap == .skip, try await isLastWorkflowRunning(context, step: "overlap \(round)") { return }
         guard overlap == .queue else {
             lastWorkflow = try await context.value(context.startCommand(name, input, step: step))
@@ -232,7 +239,10 @@ package struct IsKeyActive: GrainQuery {
     /// The time to compare with the key's expiry.
     package var at: Timestamp
 
-    package init(id: String, at: Timestamp) { (self.id, self.at) = (id, at) }
+    package init(id: String, at: Timestamp) {
+        self.id = id
+        self.at = at
+    }
 }
 
 extension WorkflowContext {
@@ -295,7 +305,8 @@ struct CronTimes: Sendable {
         months = try CronTimes.values(fields[3], 1...12, CronTimes.monthNames)
         // 0 and 7 are both Sunday.
         weekdays = Set(try CronTimes.values(fields[4], 0...7, CronTimes.weekdayNames).map { $0 % 7 })
-        (anyDay, anyWeekday) = (fields[2].hasPrefix("*"), fields[4].hasPrefix("*"))
+        anyDay = fields[2].hasPrefix("*")
+        anyWeekday = fields[4].hasPrefix("*")
     }
 
     /// This is enough to list every value of every field, and it bounds the time for parsing.
@@ -380,7 +391,8 @@ struct CronTimes: Sendable {
             for repetition in 0..<(hours.count == 24 ? 2 : 1) {
                 for minute in minutes.sorted() {
                     var components = DateComponents(year: date.year, month: date.month, day: date.day)
-                    (components.hour, components.minute) = (hour, minute)
+                    components.hour = hour
+                    components.minute = minute
                     // A time that is skipped when daylight saving begins is moved an hour later.
                     guard let first = calendar.date(from: components) else { continue }
                     let time = first + Double(repetition) * 3_600

@@ -17,7 +17,10 @@ public struct TopicRecord<Value: Sendable>: Sendable {
     public var key: String? { keyBytes.flatMap { String(validating: $0, as: UTF8.self) } }
 
     package init(id: String, keyBytes: [UInt8]?, value: Value, timestamp: Timestamp) {
-        (self.id, self.keyBytes, self.value, self.timestamp) = (id, keyBytes, value, timestamp)
+        self.id = id
+        self.keyBytes = keyBytes
+        self.value = value
+        self.timestamp = timestamp
     }
 
     fileprivate func decoded<Decoded>(for topic: ExternalTopic<Decoded>) throws -> TopicRecord<Decoded>

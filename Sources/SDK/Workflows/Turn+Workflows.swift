@@ -35,7 +35,8 @@ extension Turn {
     }
 
     mutating func startChild(_ workflow: String, _ input: Payload, step: Int) throws {
-        let (id, parent) = (WorkflowGrain.child(of: key, step: step), "\(key)/\(step)")
+        let id = WorkflowGrain.child(of: key, step: step)
+        let parent = "\(key)/\(step)"
         try append("\(WorkflowGrain.type)/\(id)", to: WorkflowGrain.children)
         let event = WorkflowStartEvent(
             workflowId: id, workflow: workflow, input: input.text, acceptedAt: now, gateway: "",

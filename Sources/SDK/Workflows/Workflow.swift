@@ -107,7 +107,9 @@ package struct WorkflowFunction: Sendable {
     typealias Body = @Sendable (WorkflowContext) async throws -> Payload
 
     package init<W: Workflow>(_: W.Type) {
-        (name, version, isPublic) = (W.name, W.version, W.isPublic)
+        name = W.name
+        version = W.version
+        isPublic = W.isPublic
         retention = W.retention
         mayFreeStorage = W.self is any CleanupWorkflow.Type
         isDerived = W.self is any DerivedWorkflow.Type

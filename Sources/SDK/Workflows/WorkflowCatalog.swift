@@ -84,10 +84,15 @@ package final class WorkflowCatalog: Sendable {
         options.essentialCommands = [
             Cancel.name, SubmitApproval.name, ClaimTask.name, ClearCrashes.name, DeleteWorkflow.name,
         ]
-        (options.creatingCommands, options.creatingTopic) = ([StartWorkflow.name], Topics.workflowStartEvents)
-        (options.boundsItsWork, options.storesIdentity, options.handlesPoisonMessages) = (true, true, true)
-        (options.publishesToAllStreams, options.additionalStreams) = (true, taskStreams)
-        (options.preferredExecutor, options.dependency) = (threads, self)
+        options.creatingCommands = [StartWorkflow.name]
+        options.creatingTopic = Topics.workflowStartEvents
+        options.boundsItsWork = true
+        options.storesIdentity = true
+        options.handlesPoisonMessages = true
+        options.publishesToAllStreams = true
+        options.additionalStreams = taskStreams
+        options.preferredExecutor = threads
+        options.dependency = self
         var blobOptions = GrainOptions(essentialCommands: BlobRecord.essentialCommands.union([BlobUsage.Add.name]))
         blobOptions.dependency = self
         return [
@@ -167,6 +172,7 @@ package struct TaskRoute: Sendable {
     package var workflow: (@Sendable (_ input: String, _ timeout: Duration, RetryPolicy?) -> any Workflow)?
 
     package init(pool: AgentPool, isActivity: Bool = false) {
-        (self.pool, self.isActivity) = (pool, isActivity)
+        self.pool = pool
+        self.isActivity = isActivity
     }
 }

@@ -95,7 +95,8 @@ extension WorkflowContext {
     /// - Throws: `OrchestraError` with `badConfiguration` if the application does not list the topic, or with
     ///   `tooLarge` if the record exceeds 900 KiB.
     public func publish<Value>(_ value: Value, to topic: ExternalTopic<Value>, key: String, step: String) async throws {
-        let (name, bytes) = (topic.name, try topic.encode(value))
+        let name = topic.name
+        let bytes = try topic.encode(value)
         let request = StepRequest(step, .event, "\(name)/\(key)", input: StepRequest.digest(of: bytes))
         _ = try await run.step(
             StepCommand(

@@ -102,7 +102,8 @@ public struct WorkflowContext: Sendable {
     ) async throws -> Int {
         let encoded = try entries.map { entry throws(OrchestraError) in try MessageCoding.encode(entry) }
         // A turn can write 16 MiB, and earlier steps of the same turn may have used 5 MiB of that.
-        let (size, limit) = (encoded.reduce(0) { $0 + $1.count }, 10 << 20)
+        let size = encoded.reduce(0) { $0 + $1.count }
+        let limit = 10 << 20
         guard size <= limit else {
             throw OrchestraError(
                 .tooLarge, "The messages of the step \"\(step)\" have \(size) bytes, and the limit is \(limit).",
@@ -113,7 +114,8 @@ public struct WorkflowContext: Sendable {
             StepRequest(step, .entries, input: StepRequest.digest(of: encoded.joined())), isSame: { _ in true },
             act: { turn, _ in
                 let present = turn.count(of: list)
-                var (count, new) = (count, encoded)
+                var count = count
+                var new = encoded
                 if count == nil, let isEnd {
                     var place = try turn.count(of: list, upTo: isEnd)
                     if turn.readElements(ofList: list.name, from: place, limit: new.count).elements == new {
@@ -307,7 +309,8 @@ public struct WorkflowContext: Sendable {
                 let child = try GrainID(
                     type: WorkflowGrain.type, key: key ?? WorkflowGrain.child(of: turn.key, step: number))
                 var start = StartWorkflow(workflow: workflow, input: input, isChecked: true)
-                (start.priority, start.fairnessKey) = (turn.childScheduling.priority, turn.childScheduling.fairnessKey)
+                start.priority = turn.childScheduling.priority
+                start.fairnessKey = turn.childScheduling.fairnessKey
                 try turn.tell(
                     StartWorkflow.name, MessageCoding.encode(start), to: child,
                     requestID: "\(turn.grain)#\(number)", replyTo: WorkflowGrain.stepReply)

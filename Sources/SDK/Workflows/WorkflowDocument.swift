@@ -62,7 +62,8 @@ struct WorkflowDocument {
     }
 
     private func json(_ step: StepRequest) -> JSONValue {
-        let (end, waiting) = (ends[step.name], waiting[step.name])
+        let end = ends[step.name]
+        let waiting = waiting[step.name]
         let status =
             if let end { end.failure == nil ? "completed" : "failed" } else if waiting != nil { "waiting" } else {
                 "cancelled"

@@ -51,7 +51,9 @@ struct WorkflowEvents {
             guard parts.count == 3, let run = Int64(parts[0]), let entries = Int(parts[1]), entries >= 0 else {
                 return nil
             }
-            (self.run, self.entries, status) = (run, entries, String(parts[2]))
+            self.run = run
+            self.entries = entries
+            status = String(parts[2])
         }
 
         var description: String { "\(run)-\(entries)-\(status)" }
@@ -60,7 +62,10 @@ struct WorkflowEvents {
     private let snapshot: WorkflowSnapshot
     private let state: WorkflowState
 
-    init(_ snapshot: WorkflowSnapshot, _ state: WorkflowState) { (self.snapshot, self.state) = (snapshot, state) }
+    init(_ snapshot: WorkflowSnapshot, _ state: WorkflowState) {
+        self.snapshot = snapshot
+        self.state = state
+    }
 
     /// Returns the events that follow an event id. `elements` is the whole encoded journal.
     ///

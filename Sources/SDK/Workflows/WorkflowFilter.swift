@@ -42,8 +42,11 @@ public struct WorkflowFilter: Codable, Sendable, Hashable {
         var checked = SearchAttributes()
         for (name, value) in attributes { try checked.set(value, for: name) }
         var search = GrainSearch(WorkflowGrain.type, query: query, limit: limit)
-        (search.name, search.statuses, search.attributes) = (name, statuses.map(\.rawValue).sorted(), attributes)
-        (search.since, search.until) = (since, until)
+        search.name = name
+        search.statuses = statuses.map(\.rawValue).sorted()
+        search.attributes = attributes
+        search.since = since
+        search.until = until
         search.owners = owner.map { Caller.identities(named: $0, in: tenant).compactMap(\.ownerID) } ?? []
         return search
     }

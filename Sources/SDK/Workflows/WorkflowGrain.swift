@@ -244,7 +244,8 @@ public struct WorkflowGrain: Grain {
         state.owner = owner.inherited.addingRequesters(command?.requesters ?? []).encoded
         state.ownerId = owner.ownerID
         state.execution.parent = event.parent
-        (state.priority, state.fairnessKey) = (event.priority, event.fairnessKey.truncated(toBytes: 200))
+        state.priority = event.priority
+        state.fairnessKey = event.fairnessKey.truncated(toBytes: 200)
         let input = Payload(text: event.input, isJSON: event.inputIsJSON)
         try turn.record(.started(input: input))
         if event.parent == nil {
@@ -264,7 +265,9 @@ public struct WorkflowGrain: Grain {
     private mutating func cancel(_ cancel: Cancel, _ turn: inout Turn) async throws -> WorkflowSnapshot {
         if turn.isNew, let parent = cancel.parent {
             // The cancellation arrived before the start event, which will find the workflow already cancelled.
-            (state.workflow, state.acceptedAt, state.startedAt) = ("unknown", turn.now, turn.now)
+            state.workflow = "unknown"
+            state.acceptedAt = turn.now
+            state.startedAt = turn.now
             try finish(.cancelled(reason: "The step \(parent) cancelled the workflow before it started."), &turn)
         }
         try authorize(turn.identity, to: .change, turn.key)
@@ -289,7 +292,10 @@ public struct WorkflowGrain: Grain {
     }
 
     mutating func finish(_ ending: Ending, _ turn: inout Turn) throws {
-        (state.output, state.error, state.errorCode, state.finishedAt) = (nil, nil, nil, turn.now)
+        state.output = nil
+        state.error = nil
+        state.errorCode = nil
+        state.finishedAt = turn.now
         let outcome: StepCompletion.Outcome
         switch ending {
         case .completed(let output):
@@ -299,14 +305,16 @@ public struct WorkflowGrain: Grain {
             state.execution.unreadSignals = []
             outcome = .success(output)
         case .failed(let error):
-            let (code, message) = (
-                error.code.rawValue.truncated(toBytes: 100), WorkflowGrain.shortened(error.wholeMessage)
-            )
-            (state.status, state.error, state.errorCode) = (.failed, message, code)
+            let code = error.code.rawValue.truncated(toBytes: 100)
+            let message = WorkflowGrain.shortened(error.wholeMessage)
+            state.status = .failed
+            state.error = message
+            state.errorCode = code
             outcome = .failure(
                 StoredError(code: code, message: message, causeCode: error.causeCode?.rawValue.truncated(toBytes: 100)))
         case .cancelled(let reason):
-            (state.status, state.error) = (.cancelled, reason.map(WorkflowGrain.shortened))
+            state.status = .cancelled
+            state.error = reason.map(WorkflowGrain.shortened)
             outcome = .failure(
                 StoredError(code: OrchestraError.Code.workflowCancelled.rawValue, message: state.error ?? "cancelled"))
         }

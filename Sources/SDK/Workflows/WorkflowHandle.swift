@@ -264,7 +264,8 @@ public struct WorkflowChanges<W: Workflow>: AsyncSequence, Sendable {
                 do throws(OrchestraError) {
                     let (status, version) = try await reference.grain.query(
                         GetStatus(), timeout: .seconds(30), newerThan: version)
-                    (self.version, isOver) = (version, status.isFinished)
+                    self.version = version
+                    isOver = status.isFinished
                     return status
                 } catch {
                     // Poll again after a timeout: nothing has changed, or the workflow's silo is unavailable.
@@ -295,7 +296,8 @@ extension GrainReference<WorkflowGrain> {
         let known = reusable.map { earlier in
             var result = earlier.completion
             // The fork must not run under the identity of a user who sent a message to the original.
-            (result.fingerprint, result.caller) = (earlier.request.fingerprint, nil)
+            result.fingerprint = earlier.request.fingerprint
+            result.caller = nil
             return result
         }
         let start = StartWorkflow(

@@ -57,10 +57,16 @@ public struct ApprovalRequest: Codable, Sendable, Hashable {
         guard step.kind == .approval, let content = ApprovalContent(json: step.input) else { return nil }
         // An inbox has many requests, so each shows only the decisions on the same step.
         self.pastDecisions = pastDecisions.filter { $0.step == step.name }
-        (id, workflowID, self.step) = ("\(workflow)/\(waiting.number)", workflow, step.name)
-        (title, details, tool, self.requester) = (content.title, content.details, content.tool, requester)
+        id = "\(workflow)/\(waiting.number)"
+        workflowID = workflow
+        self.step = step.name
+        title = content.title
+        details = content.details
+        tool = content.tool
+        self.requester = requester
         approvers = step.approvers(after: Int(waiting.escalations))
-        (since, deadline) = (Timestamp(millisecondsSinceEpoch: step.at), waiting.dueAt)
+        since = Timestamp(millisecondsSinceEpoch: step.at)
+        deadline = waiting.dueAt
     }
 
     /// Splits the id of a request into the workflow's id and the step's number.
@@ -166,7 +172,8 @@ extension OrchestraClient {
         // A caller without groups matches no request, so the scan is skipped.
         if groups?.isEmpty == true { return ApprovalRequestList(requests: [], next: nil, isIncomplete: false) }
         var wanted = GrainSearch(WorkflowGrain.type, query: GetPendingApprovals.name, limit: limit)
-        (wanted.awaitsApproval, wanted.isOldestFirst) = (true, true)
+        wanted.awaitsApproval = true
+        wanted.isOldestFirst = true
         let end = ContinuousClock.now + timeout
         var found = ApprovalRequestList(requests: [], next: after, isIncomplete: false)
         repeat {
@@ -174,7 +181,8 @@ extension OrchestraClient {
                 let (questions, next, isIncomplete) = try await search(
                     wanted, [ApprovalRequest].self, found.next, end - .now)
                 found.requests += questions.flatMap(\.self).filter { groups?.contains($0.approvers) ?? true }
-                (found.next, found.isIncomplete) = (next, found.isIncomplete || isIncomplete)
+                found.next = next
+                found.isIncomplete = found.isIncomplete || isIncomplete
             } catch {
                 // Return the partial result. The next call continues from its cursor.
                 guard error.code == .deadlineExceeded, found.next != after else { throw error }

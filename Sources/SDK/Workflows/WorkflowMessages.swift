@@ -31,7 +31,8 @@ public struct DeliverSignal: GrainCommand {
     }
 
     package init(_ signal: String, text: Payload) {
-        (self.signal, self.text) = (signal, text)
+        self.signal = signal
+        self.text = text
     }
 
     /// Returns whether a text is a valid name for a signal from an external caller: 1 to 200 bytes.
@@ -69,7 +70,8 @@ public struct SubmitApproval: GrainCommand {
     ///   - step: The step's number.
     ///   - decision: The approver's decision.
     public init(step: Int, _ decision: Approval) {
-        (self.step, self.decision) = (step, decision)
+        self.step = step
+        self.decision = decision
     }
 }
 
@@ -147,7 +149,10 @@ package struct FindApproval: GrainQuery {
     /// Whether the query waits until the request is made. The default is `true`.
     var waits: Bool?
 
-    package init(step: String, waits: Bool? = nil) { (self.step, self.waits) = (step, waits) }
+    package init(step: String, waits: Bool? = nil) {
+        self.step = step
+        self.waits = waits
+    }
 }
 
 /// The command that reports a child workflow's result to its parent.

@@ -140,7 +140,9 @@ struct WorkflowJournal {
         self.origin = origin
         for entry in entries {
             switch entry {
-            case .started(let input, let seed): (self.input, self.seed) = (input, seed)
+            case .started(let input, let seed):
+                self.input = input
+                self.seed = seed
             case .stepRequested(let step): steps.append(step)
             case .event(let event): events.append(event)
             case .signalReceived, .resultInherited, .decisionsInherited: break
@@ -179,7 +181,8 @@ extension GrainReference<WorkflowGrain> {
 
     /// Returns the workflow's journal from an index to its end.
     func journal(from first: Int, timeout: Duration) async throws(OrchestraError) -> [JournalEntry] {
-        var (entries, next): ([JournalEntry], Int?) = ([], first)
+        var entries: [JournalEntry] = []
+        var next: Int? = first
         while let first = next {
             let page = try await elements(of: .journal, from: first, limit: 1_000, timeout: timeout).page
             entries += page.elements

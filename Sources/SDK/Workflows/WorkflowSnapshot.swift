@@ -201,7 +201,10 @@ public struct Cancel: GrainCommand {
         self.reason = reason
     }
 
-    init(reason: String?, parent: String) { (self.reason, self.parent) = (reason, parent) }
+    init(reason: String?, parent: String) {
+        self.reason = reason
+        self.parent = parent
+    }
 }
 
 extension WorkflowSnapshot {

@@ -132,7 +132,8 @@ package final class Backup {
             timeout: ClusterStorage.timeout)
         let lag = Duration.milliseconds(
             min(settings[Topics.minimumCompactionLagName].flatMap { Int64($0) } ?? 0, 3_600_000))
-        let (start, tombstoneRetention) = (ContinuousClock.now, try Topics.tombstoneRetention(in: settings))
+        let start = ContinuousClock.now
+        let tombstoneRetention = try Topics.tombstoneRetention(in: settings)
         for _ in 0..<Backup.attempts {
             try await copyChangelog(to: offsets(.end, changelog, stableAdmin))
             // A worker commits an offset after Kafka has its task's result, so this must precede the cut.
@@ -251,7 +252,8 @@ package final class Backup {
     }
 
     private func add(_ record: ConsumedRecord) throws {
-        let (topic, partition) = (record.topicPartition.topic, record.topicPartition.partition)
+        let topic = record.topicPartition.topic
+        let partition = record.topicPartition.partition
         if topic == Topics.state {
             switch ChangelogKey(record.key ?? []) {
             case .claim: return

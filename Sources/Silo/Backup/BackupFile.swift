@@ -66,7 +66,8 @@ final class BackupWriter {
         guard descriptor >= 0 else {
             throw OrchestraError(.invalidArgument, "Cannot create \(path): \(String(cString: strerror(errno))).")
         }
-        (self.path, file) = (path, FileHandle(fileDescriptor: descriptor, closeOnDealloc: true))
+        self.path = path
+        file = FileHandle(fileDescriptor: descriptor, closeOnDealloc: true)
         try write(BackupFormat.magic)
     }
 
@@ -145,7 +146,9 @@ final class BackupReader {
                 nextStep: "Check the path and the permissions of the backup file.")
         }
         try file.seek(toOffset: 0)
-        (self.path, self.file, self.size) = (path, file, Int(size))
+        self.path = path
+        self.file = file
+        self.size = Int(size)
         guard (try? read(BackupFormat.magic.count)) == BackupFormat.magic else {
             throw OrchestraError(.invalidArgument, "\(path) is not a backup that this version of Orchestra can read.")
         }
@@ -164,7 +167,8 @@ final class BackupReader {
 
     /// Returns the entries of the next block, or `nil` at the end of an intact file.
     func nextBlock() throws -> [BackupEntry]? {
-        let (original, compressed) = (BackupFormat.number(in: try read(4)), BackupFormat.number(in: try read(4)))
+        let original = BackupFormat.number(in: try read(4))
+        let compressed = BackupFormat.number(in: try read(4))
         guard original != 0 else {
             let expected = Bytes(digest.finalize())
             guard try read(expected.count) == expected, position == size else { throw damaged }

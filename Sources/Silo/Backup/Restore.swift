@@ -186,7 +186,8 @@ package final class Restore {
             return value
         }
         guard restoredTopics.contains(letter.topic) else { return value }
-        (letter.partition, letter.offset) = (partition, -1)
+        letter.partition = partition
+        letter.offset = -1
         letter.payload = letter.payload.map(withNewSchemaID)
         try await storage.codec.register(DeadLetter.self, subject: "\(Topics.deadLetters)-value")
         return try storage.codec.encode(letter)

@@ -63,11 +63,11 @@ package struct S3BlobStore: BlobStore {
                 let text = String(decoding: response.body.prefix(2_000), as: UTF8.self)
                 let code = text.firstMatch(of: /<Code>(\w+)<\/Code>/).map { String($0.1) }
                 if response.status == 404, method != "PUT", code != "NoSuchBucket" { return nil }
-                (reason, isTransient) = (
-                    "status \(response.status)\(code.map { " (\($0))" } ?? "")", response.status >= 500
-                )
+                reason = "status \(response.status)\(code.map { " (\($0))" } ?? "")"
+                isTransient = response.status >= 500
             } catch {
-                (reason, isTransient) = (error.message, error.isRetriable)
+                reason = error.message
+                isTransient = error.isRetriable
             }
             guard isTransient, attempt < 3, (try? await Task.sleep(for: backoff.next())) != nil else {
                 throw OrchestraError(

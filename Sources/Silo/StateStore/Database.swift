@@ -15,7 +15,10 @@ package struct StoreError: Error, CustomStringConvertible {
     package var kind: Kind
     package var description: String
 
-    package init(_ kind: Kind, _ description: String) { (self.kind, self.description) = (kind, description) }
+    package init(_ kind: Kind, _ description: String) {
+        self.kind = kind
+        self.description = description
+    }
 }
 
 /// One SQLite connection with its prepared statements. It uses the C API, because a silo writes every record here.

@@ -25,7 +25,9 @@ struct GrainWriter {
     private let old: Row?
 
     init(_ id: GrainID, _ database: Database) throws(StoreError) {
-        (self.id, self.database, tenant) = (id, database, Tenant(owning: id.key))
+        self.id = id
+        self.database = database
+        tenant = Tenant(owning: id.key)
         old = try database.rows(
             "SELECT id, has_orphans, due, lists, size, checksum, has_attributes FROM grains WHERE key = ?",
             [.key(of: id)]
@@ -41,13 +43,20 @@ struct GrainWriter {
         var record: GrainWrite.Record?
         switch write.record {
         case .none: break
-        case .delete: (row.due, row.lists, row.size, row.exists) = (nil, "", 0, false)
+        case .delete:
+            row.due = nil
+            row.lists = ""
+            row.size = 0
+            row.exists = false
         case .put(let new):
             record = new
-            (row.due, row.size, row.exists) = (new.due?.millisecondsSinceEpoch, new.size, true)
+            row.due = new.due?.millisecondsSinceEpoch
+            row.size = new.size
+            row.exists = true
             row.lists = new.lists?.map(\.text).joined(separator: " ") ?? "*"
         }
-        (addedGrains, addedBytes) = ((row.exists ? 1 : 0) - (old?.exists == true ? 1 : 0), row.size - (old?.size ?? 0))
+        addedGrains = (row.exists ? 1 : 0) - (old?.exists == true ? 1 : 0)
+        addedBytes = row.size - (old?.size ?? 0)
         let kept = row.lists.split(separator: " ")
         func isOrphan(_ list: ListName) -> Bool { kept != ["*"] && !kept.contains(list.text[...]) }
         row.hasOrphans = Set(write.pages.lazy.filter { $0.value != nil }.map(\.key.list)).contains(where: isOrphan)

@@ -49,7 +49,8 @@ package final class StateStore {
         } catch {
             throw StoreError(.unavailable, "Cannot create \(directory): \(error.localizedDescription)")
         }
-        (database, self.identity) = (try Database(path: directory + "/state.sqlite"), identity)
+        database = try Database(path: directory + "/state.sqlite")
+        self.identity = identity
         try database.execute(
             """
             PRAGMA locking_mode = EXCLUSIVE; PRAGMA synchronous = \(isDurable ? "NORMAL" : "OFF");
@@ -174,7 +175,8 @@ package final class StateStore {
     package func grains(
         dueBy time: Timestamp, from cursor: TimerCursor, limit: Int
     ) throws(StoreError) -> (due: [GrainID], next: TimerCursor?) {
-        var (due, next): ([GrainID], TimerCursor?) = ([], nil)
+        var due: [GrainID] = []
+        var next: TimerCursor? = nil
         try database.run(
             "SELECT wake, id, key FROM grains INDEXED BY by_wake WHERE wake >= ?1 AND (wake > ?1 OR id >= ?2) ORDER BY wake, id",
             [.time(cursor.due), .integer(cursor.row)]
@@ -265,7 +267,8 @@ extension StoredTotals {
     fileprivate init(_ tenants: [(tenant: Tenant, grains: Int, bytes: Int)]) {
         self.init()
         for (tenant, count, size) in tenants {
-            (grains, bytes) = (grains + count, bytes + size)
+            grains = grains + count
+            bytes = bytes + size
             bytesByTenant[tenant, default: 0] += size
         }
     }

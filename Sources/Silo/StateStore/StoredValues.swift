@@ -11,7 +11,9 @@ package struct Checkpoint: Sendable, Equatable {
     package var requiredSequence: Int64
 
     package init(offset: Int64, completeAt: Timestamp, requiredSequence: Int64 = 0) {
-        (self.offset, self.completeAt, self.requiredSequence) = (offset, completeAt, requiredSequence)
+        self.offset = offset
+        self.completeAt = completeAt
+        self.requiredSequence = requiredSequence
     }
 }
 
@@ -23,7 +25,9 @@ package struct PartitionRecord: Sendable {
     package var offset: Int64
 
     package init(key: Bytes, value: Bytes?, offset: Int64) {
-        (self.key, self.value, self.offset) = (key, value, offset)
+        self.key = key
+        self.value = value
+        self.offset = offset
     }
 }
 
@@ -40,7 +44,11 @@ package struct Listing: Sendable {
         name: String, status: String, owner: String?, at: Timestamp, awaitsApproval: Bool, attributes: [String: String]
     ) {
         self.attributes = attributes
-        (self.name, self.status, self.owner, self.at, self.awaitsApproval) = (name, status, owner, at, awaitsApproval)
+        self.name = name
+        self.status = status
+        self.owner = owner
+        self.at = at
+        self.awaitsApproval = awaitsApproval
     }
 }
 
@@ -58,7 +66,11 @@ package struct GrainWrite: Sendable {
         package var listing: Listing?
 
         package init(value: Bytes, size: Int, due: Timestamp?, lists: [ListName]?, listing: Listing?) {
-            (self.value, self.size, self.due, self.lists, self.listing) = (value, size, due, lists, listing)
+            self.value = value
+            self.size = size
+            self.due = due
+            self.lists = lists
+            self.listing = listing
         }
     }
 
@@ -80,7 +92,10 @@ package struct ListName: Sendable, Hashable {
     package var name: String
     package var life: Int64
 
-    package init(name: String, life: Int64) { (self.name, self.life) = (name, life) }
+    package init(name: String, life: Int64) {
+        self.name = name
+        self.life = life
+    }
 
     var text: String { "\(life)/\(name)" }
 }
@@ -90,7 +105,10 @@ package struct PageKey: Sendable, Hashable {
     package var list: ListName
     package var first: Int64
 
-    package init(list: ListName, first: Int64) { (self.list, self.first) = (list, first) }
+    package init(list: ListName, first: Int64) {
+        self.list = list
+        self.first = first
+    }
 }
 
 /// The values of a grain's changelog records.

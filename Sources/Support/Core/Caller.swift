@@ -62,7 +62,10 @@ public struct Caller: Sendable, Hashable {
         let fields: Fields
         let encoded: String
 
-        init(_ fields: Fields, encoded: String) { (self.fields, self.encoded) = (fields, encoded) }
+        init(_ fields: Fields, encoded: String) {
+            self.fields = fields
+            self.encoded = encoded
+        }
     }
 
     private let storage: Storage?
@@ -79,8 +82,11 @@ public struct Caller: Sendable, Hashable {
     ///   - claims: The claims of the user's token. The default is none.
     public init(tenant: String? = nil, user: String, groups: Set<String> = [], claims: [String: JSONValue] = [:]) {
         var fields = Fields()
-        (fields.authentication, fields.homeTenant, fields.user) = (.token, tenant, user)
-        (fields.groups, fields.claims) = (groups, claims)
+        fields.authentication = .token
+        fields.homeTenant = tenant
+        fields.user = user
+        fields.groups = groups
+        fields.claims = claims
         self.init(fields)
     }
 
@@ -155,7 +161,11 @@ public struct Caller: Sendable, Hashable {
 
     /// Returns the identity of records that other programs write to Kafka.
     package static func service(_ user: String, groups: Set<String> = []) -> Caller {
-        anonymous.changing { ($0.authentication, $0.user, $0.groups) = (.service, user, groups) }
+        anonymous.changing {
+            $0.authentication = .service
+            $0.user = user
+            $0.groups = groups
+        }
     }
 
     // MARK: Encoding
@@ -211,9 +221,12 @@ extension Caller.Fields {
             guard let kind = name.stringValue.flatMap(Caller.Authentication.init) else { return nil }
             authentication = kind
         }
-        (homeTenant, visitedTenant) = (json["tenant"]?.stringValue, json["visitedTenant"]?.stringValue)
-        (user, keyID) = (json["user"]?.stringValue, json["keyId"]?.stringValue)
-        (groups, otherRequesters) = (Set(list("groups")), Set(list("otherRequesters")))
+        homeTenant = json["tenant"]?.stringValue
+        visitedTenant = json["visitedTenant"]?.stringValue
+        user = json["user"]?.stringValue
+        keyID = json["keyId"]?.stringValue
+        groups = Set(list("groups"))
+        otherRequesters = Set(list("otherRequesters"))
         claims = json["claims"]?.objectValue ?? [:]
         permissions = Set(list("permissions").compactMap(Caller.Permission.init))
         isDirect = json["direct"]?.boolValue ?? false

@@ -56,7 +56,8 @@ package final class Secrets: Sendable {
     package func redacting(_ text: String) -> String {
         let secrets = values.withLock { $0 }
         guard !secrets.isEmpty else { return text }
-        var (rest, result) = (Array(text.utf8)[...], [UInt8]())
+        var rest = Array(text.utf8)[...]
+        var result = [UInt8]()
         let firstBytes = Set(secrets.map { $0[0] })
         while let byte = rest.first {
             let length = firstBytes.contains(byte) ? secrets.filter { rest.starts(with: $0) }.map(\.count).max() : nil
@@ -87,10 +88,12 @@ package final class Secrets: Sendable {
         if let at = shown.lastIndex(of: "@") {
             // If the @ is inside a query, the text after it belongs to the query, too.
             if !scheme.isEmpty, shown[..<at].contains("?") { return scheme + placeholder }
-            (prefix, shown) = (placeholder, shown[at...])
+            prefix = placeholder
+            shown = shown[at...]
         }
         if !scheme.isEmpty, let query = shown.firstIndex(where: { $0 == "?" || $0 == "#" }) {
-            (suffix, shown) = (placeholder, shown[...query])
+            suffix = placeholder
+            shown = shown[...query]
         }
         return scheme + prefix + shown + suffix
     }

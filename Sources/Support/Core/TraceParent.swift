@@ -24,9 +24,8 @@ package struct TraceParent: Sendable, Hashable {
 
     /// Creates the root span of a new trace.
     package init(isSampled: Bool, using random: inout some RandomNumberGenerator) {
-        (traceID, spanID) = (
-            TraceParent.randomID(&random) + TraceParent.randomID(&random), TraceParent.randomID(&random)
-        )
+        traceID = TraceParent.randomID(&random) + TraceParent.randomID(&random)
+        spanID = TraceParent.randomID(&random)
         self.isSampled = isSampled
     }
 
@@ -83,8 +82,14 @@ package struct FinishedSpan: Sendable {
         _ name: String, _ kind: Kind, _ context: TraceParent, parentID: String?, from start: UInt64, to end: UInt64,
         _ attributes: [JSONValue.Member] = [], error: String? = nil
     ) {
-        (self.name, self.kind, self.context, self.parentID) = (name, kind, context, parentID)
-        (self.start, self.end, self.attributes, self.error) = (start, end, attributes, error)
+        self.name = name
+        self.kind = kind
+        self.context = context
+        self.parentID = parentID
+        self.start = start
+        self.end = end
+        self.attributes = attributes
+        self.error = error
     }
 }
 

@@ -31,7 +31,9 @@ public struct HTTPRequest: Sendable {
         var secretKey: String
 
         package init(region: String, accessKey: String, secretKey: String) {
-            (self.region, self.accessKey, self.secretKey) = (region, accessKey, secretKey)
+            self.region = region
+            self.accessKey = accessKey
+            self.secretKey = secretKey
         }
     }
 

@@ -6,7 +6,8 @@ package enum InternalAddress {
     ///
     /// - Parameter text: An IP address, not a host name.
     package static func contains(_ text: String) -> Bool {
-        var (v4, v6) = (in_addr(), in6_addr())
+        var v4 = in_addr()
+        var v6 = in6_addr()
         // Remove the zone suffix, such as `%eth0`.
         let address = String(text.prefix { $0 != "%" })
         if inet_pton(AF_INET, address, &v4) == 1 { return isInternal(withUnsafeBytes(of: v4) { Array($0) }) }

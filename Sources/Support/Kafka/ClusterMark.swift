@@ -71,7 +71,9 @@ package enum ClusterMark {
         while offset < end {
             for event in try await next() {
                 switch event {
-                case .record(let record): (latest[record.key], offset) = (record, max(offset, record.offset + 1))
+                case .record(let record):
+                    latest[record.key] = record
+                    offset = max(offset, record.offset + 1)
                 case .endOfPartition: offset = end
                 }
             }
@@ -87,9 +89,8 @@ package enum ClusterMark {
             record.headers.first { $0.name == name }.map { String(decoding: $0.value ?? [], as: UTF8.self) }
         }
         func version(_ name: String, of record: ConsumedRecord) -> Int? { value(name, of: record).flatMap { Int($0) } }
-        let (topics, own) = (
-            "The topics \(kafka.names.prefix)orchestra.* at \(kafka.bootstrapServers)", CompatibilityVersion.current
-        )
+        let topics = "The topics \(kafka.names.prefix)orchestra.* at \(kafka.bootstrapServers)"
+        let own = CompatibilityVersion.current
         for case let owner? in heartbeats.map({ value(clusterHeader, of: $0) }) where owner != kafka.names.cluster {
             throw OrchestraError(
                 .badConfiguration,

@@ -45,7 +45,8 @@ package enum Markdown {
     /// Returns `nil` if the nodes are nested too deeply, or if their URLs are too long.
     private static func children(of parent: OpaquePointer, depth: Int, _ urlBytes: inout Int) -> JSONValue? {
         guard depth <= maximumDepth else { return nil }
-        var (nodes, next): ([JSONValue], _) = ([], cmark_node_first_child(parent))
+        var nodes: [JSONValue] = []
+        var next: _ = cmark_node_first_child(parent)
         while let node = next {
             urlBytes += cmark_node_get_url(node).map { String(cString: $0).utf8.count } ?? 0
             guard urlBytes <= maximumURLBytes, let inner = children(of: node, depth: depth + 1, &urlBytes) else {
@@ -62,9 +63,8 @@ package enum Markdown {
         func element(_ tag: String, _ content: JSONValue? = nil, _ attributes: [JSONValue.Member] = []) -> JSONValue {
             .object([("tag", .string(tag)), ("children", content ?? children)] + attributes)
         }
-        let (type, literal) = (
-            text(cmark_node_get_type_string(node)), JSONValue.string(text(cmark_node_get_literal(node)))
-        )
+        let type = text(cmark_node_get_type_string(node))
+        let literal = JSONValue.string(text(cmark_node_get_literal(node)))
         switch type {
         case "softbreak": return "\n"
         case "heading": return element("h\(cmark_node_get_heading_level(node))")

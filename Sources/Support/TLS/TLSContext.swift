@@ -58,7 +58,8 @@ package final class TLSContext: Sendable {
         guard let pointer = SSL_CTX_new(TLS_server_method()) else {
             throw .last(.library, otherwise: "OpenSSL is out of memory")
         }
-        (side, self.pointer) = (.server, pointer)
+        side = .server
+        self.pointer = pointer
         try check(copenssl_require_tls12(pointer), .library, "OpenSSL does not support TLS 1.2")
         copenssl_release_buffers(pointer)
         copenssl_cache_no_sessions(pointer)
@@ -82,7 +83,8 @@ package final class TLSContext: Sendable {
 
     /// Takes ownership of an existing OpenSSL context. Tests use this to supply other settings.
     init(_ side: Side, taking pointer: OpaquePointer) {
-        (self.side, self.pointer) = (side, pointer)
+        self.side = side
+        self.pointer = pointer
     }
 
     deinit { SSL_CTX_free(pointer) }

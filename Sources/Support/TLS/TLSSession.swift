@@ -42,7 +42,9 @@ package final class TLSSession {
         case .client: SSL_set_connect_state(connection)
         case .server: SSL_set_accept_state(connection)
         }
-        (self.connection, self.input, self.output) = (connection, input, output)
+        self.connection = connection
+        self.input = input
+        self.output = output
     }
 
     deinit { SSL_free(connection) }

@@ -9,7 +9,10 @@ package final class ConcurrencyLimiter: Sendable {
         /// The holder's group, such as a tenant. A whole group has the same limit as one holder without a group.
         package var group: String?
 
-        package init(_ name: String, group: String? = nil) { (self.name, self.group) = (name, group) }
+        package init(_ name: String, group: String? = nil) {
+            self.name = name
+            self.group = group
+        }
         package init(stringLiteral name: String) { self.init(name) }
     }
 

@@ -15,7 +15,8 @@ struct MessageAssembler {
     private var partial: (isText: Bool, bytes: ByteBuffer)?
 
     init(expectsMask: Bool, maximumSize: Int) {
-        (self.expectsMask, self.maximumSize) = (expectsMask, maximumSize)
+        self.expectsMask = expectsMask
+        self.maximumSize = maximumSize
     }
 
     /// Consumes frames until they produce an event. Returns `nil` if more bytes are needed.
@@ -32,7 +33,8 @@ struct MessageAssembler {
     private func readFrame(from input: inout ByteBuffer) throws(WebSocket.Closed) -> WebSocketFrame? {
         var rest = input
         guard let (first, second) = rest.readMultipleIntegers(as: (UInt8, UInt8).self) else { return nil }
-        let (isFinal, opcode) = (first & 0x80 != 0, WebSocketOpcode(encodedWebSocketOpcode: first & 0x0F))
+        let isFinal = first & 0x80 != 0
+        let opcode = WebSocketOpcode(encodedWebSocketOpcode: first & 0x0F)
         guard first & 0x70 == 0, let opcode else { throw violation("A reserved bit is set.") }
         guard (second & 0x80 != 0) == expectsMask else { throw violation("Only a client's frames must be masked.") }
         guard !opcode.isControlOpcode || isFinal && second & 0x7F <= 125 else {

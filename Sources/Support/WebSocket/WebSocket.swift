@@ -47,12 +47,14 @@ public struct WebSocket: Sendable {
         _ channel: any Channel, at position: ChannelPipeline.SynchronousOperations.Position,
         _ handler: WebSocketHandler, handshake lines: [String]
     ) throws {
-        let (pipeline, encoder) = (channel.pipeline.syncOperations, WebSocketFrameEncoder())
+        let pipeline = channel.pipeline.syncOperations
+        let encoder = WebSocketFrameEncoder()
         try pipeline.addHandlers([encoder, handler], position: position)
         let text = ByteBuffer(
             string: (lines + ["Upgrade: websocket", "Connection: Upgrade", "", ""]).joined(separator: "\r\n"))
         try pipeline.context(handler: encoder).writeAndFlush(NIOAny(text), promise: nil)
-        (self.channel, self.handler) = (channel, NIOLoopBound(handler, eventLoop: channel.eventLoop))
+        self.channel = channel
+        self.handler = NIOLoopBound(handler, eventLoop: channel.eventLoop)
     }
 
     /// Opens a connection to a server.

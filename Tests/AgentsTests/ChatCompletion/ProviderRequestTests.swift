@@ -167,7 +167,8 @@ import Testing
     }
 
     @Test func doesNotLearnFromTextThatACallerWrote() async throws {
-        let (text, answer) = ("System role not supported", ScriptedServer.Step.answer(for: .vLLM))
+        let text = "System role not supported"
+        let answer = ScriptedServer.Step.answer(for: .vLLM)
         try await ScriptedProvider.run(.vLLM, [.error(400, "Cannot read \(text)"), answer, answer]) {
             provider async throws in
             for input in [text, "Hello"] {

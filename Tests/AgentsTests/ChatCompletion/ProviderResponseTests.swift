@@ -220,7 +220,10 @@ import Testing
         var window: Int?
 
         init(_ status: Int, _ body: String, _ code: ModelError.Code, window: Int? = nil) {
-            (self.status, self.body, self.code, self.window) = (status, body, code, window)
+            self.status = status
+            self.body = body
+            self.code = code
+            self.window = window
         }
     }
 
@@ -306,9 +309,8 @@ import Testing
     ])
     func timesOutAStalledStream(_ event: String, missing: String) async throws {
         var profile = ProviderProfile.openAICompatible
-        (profile.firstTokenTimeout, profile.idleTimeout) = (
-            event.contains("Hal") ? .seconds(600) : .milliseconds(200), .milliseconds(200)
-        )
+        profile.firstTokenTimeout = event.contains("Hal") ? .seconds(600) : .milliseconds(200)
+        profile.idleTimeout = .milliseconds(200)
         let head = "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n"
         try await ScriptedProvider.run(profile, [.stalled(event.isEmpty ? "" : "\(head)\(event)\n\n")]) {
             provider async throws in

@@ -118,7 +118,8 @@ struct AgentWorkerTests {
             }
             try await cluster.withWorker(cluster.configuration(), [agent]) { _ in
                 var flaky = cluster.task("flaky", input: "flaky")
-                (flaky.attempts, flaky.attemptsLeft) = (2, 2)
+                flaky.attempts = 2
+                flaky.attemptsLeft = 2
                 try await cluster.send([
                     flaky, cluster.task("last", input: "last"), cluster.task("always", input: "always"),
                     cluster.task("busy", input: "busy"), cluster.task("never", input: "never"),

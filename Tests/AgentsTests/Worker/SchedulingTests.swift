@@ -50,7 +50,8 @@ struct SchedulingTests {
     func quarantine(count: Int) {
         var quarantine = Quarantine<(id: Int, crashes: Int32)>()
         for id in 0..<count { quarantine.append((id, 2), crashes: 2) }
-        var (rounds, failed): (Int, [Int]) = (0, [])
+        var rounds: Int = 0
+        var failed: [Int] = []
         while quarantine.count > 0 {
             rounds += 1
             var running: [(id: Int, crashes: Int32)] = []
@@ -82,7 +83,8 @@ struct SchedulingTests {
 
     @Test("a large backlog is read without its inputs, so that a later tenant is still reached")
     func largeBacklog() {
-        let (place, now) = (TopicPartition(topic: "t", partition: 0), Timestamp.now)
+        let place = TopicPartition(topic: "t", partition: 0)
+        let now = Timestamp.now
         var board = TaskBoard(limits: .init(waitingBytes: 1 << 20), agents: ["a": 2])
         board.assign([place])
         for offset: Int64 in 0...300 {
@@ -95,7 +97,8 @@ struct SchedulingTests {
                     topicPartition: place, offset: offset, timestamp: now, key: nil, value: Bytes(task.input.utf8)),
                 task: task)
         }
-        let (flow, tickets) = (board.pausing(), (0..<3).compactMap { _ in board.dequeue(for: "a") })
+        let flow = board.pausing()
+        let tickets = (0..<3).compactMap { _ in board.dequeue(for: "a") }
         #expect(flow.pause.isEmpty)
         #expect(tickets.map(\.record.offset) == [0, 300])
         #expect(tickets.map(\.needsInput) == [false, true])

@@ -15,7 +15,8 @@ import Testing
 
     @Test func rejectsOrRoundTripsCorruptedData() throws {
         var random = SeededGenerator(seed: Self.seed &+ 2)
-        var (accepted, rejected) = (0, 0)
+        var accepted = 0
+        var rejected = 0
         for index in 0..<max(1, Self.count / 100) {
             var sampler = SchemaSampler(seed: Self.seed &+ UInt64(index))
             let text = sampler.schema()

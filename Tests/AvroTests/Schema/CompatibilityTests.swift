@@ -119,7 +119,8 @@ import Testing
     /// Real data confirms the table. All values resolve if the schemas are compatible, and some fail if they are not.
     @Test(arguments: changes)
     func resolutionAgreesWithCompatibilityCheck(_ change: Change) throws {
-        let (old, new) = (try AvroSchema(parsing: change.old), try AvroSchema(parsing: change.new))
+        let old = try AvroSchema(parsing: change.old)
+        let new = try AvroSchema(parsing: change.new)
         for (writer, reader, mustFail) in [(old, new, change.backward != nil), (new, old, change.forward != nil)] {
             let resolver = SchemaResolver(reader: reader, writer: writer)
             var failures = 0

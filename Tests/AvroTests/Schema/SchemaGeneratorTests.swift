@@ -42,7 +42,8 @@ import Testing
         try FileManager.default.createDirectory(at: schemas, withIntermediateDirectories: true)
         let schema = schemas.appendingPathComponent("A.avsc")
         try #"{"type": "record", "name": "A", "fields": []}"#.write(to: schema, atomically: true, encoding: .utf8)
-        let (input, output) = (folder.path + "/in", folder.path + "/out")
+        let input = folder.path + "/in"
+        let output = folder.path + "/out"
         #expect(try SchemaGenerator.generate(schemas: input, into: output) == ["A.swift"])
         #expect(try SchemaGenerator.generate(schemas: input, into: output) == [])
         #expect(try SchemaGenerator.check(schemas: input, output: output) == [])

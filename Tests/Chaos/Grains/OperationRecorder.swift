@@ -19,8 +19,12 @@ struct OperationRecorder: Sendable {
             event: "ok", operation: operation.requestID, time: History.now(), attempts: attempts)
         switch outcome {
         case .ok(let value): event.value = value
-        case .failed(let error): (event.event, event.error) = ("fail", error)
-        case .unknown(let error): (event.event, event.error) = ("unknown", error)
+        case .failed(let error):
+            event.event = "fail"
+            event.error = error
+        case .unknown(let error):
+            event.event = "unknown"
+            event.error = error
         }
         history.add(event)
         return event.value

@@ -187,7 +187,8 @@ struct GroupMembershipTests {
         let tokens = [harness.join(instanceID: "a"), harness.join(instanceID: "b")]
         harness.advance(by: .milliseconds(50))
         let results = try tokens.map { try #require(harness.joined[$0]) }
-        let (leader, old) = (results[0].memberID, results[1].memberID)
+        let leader = results[0].memberID
+        let old = results[1].memberID
         harness.sync(leader, generation: 1, assignments: [leader: [1], old: [2]], instanceID: "a")
         harness.sync(old, generation: 1, instanceID: "b")
 

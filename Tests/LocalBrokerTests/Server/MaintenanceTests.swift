@@ -106,7 +106,8 @@ struct MaintenanceTests {
             #expect(try await producer.end(commits: true) == .none)
         }
         let storage = try BrokerDatabase.open(directory: path, syncsToDisk: false)
-        let (state, pool) = (try storage.loadState(), storage.pool)
+        let state = try storage.loadState()
+        let pool = storage.pool
         let eventLoop = MultiThreadedEventLoopGroup.singleton.next()
         let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         let core = try await eventLoop.submit {

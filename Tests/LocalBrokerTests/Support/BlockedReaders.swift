@@ -9,7 +9,8 @@ final class BlockedReaders: Sendable {
     /// Blocks the readers, and returns once all of them are blocked.
     init(_ pool: DatabasePool) {
         count = pool.configuration.maximumReaderCount
-        let (gate, isBlocked) = (gate, DispatchSemaphore(value: 0))
+        let gate = gate
+        let isBlocked = DispatchSemaphore(value: 0)
         for _ in 0..<count {
             pool.asyncRead { _ in
                 isBlocked.signal()

@@ -7,7 +7,8 @@ final class BlockedWriter: Sendable {
 
     /// Blocks the writer, and returns once it is blocked.
     init(_ pool: DatabasePool) {
-        let (gate, isBlocked) = (gate, DispatchSemaphore(value: 0))
+        let gate = gate
+        let isBlocked = DispatchSemaphore(value: 0)
         DispatchQueue.global().async {
             pool.writeWithoutTransaction { _ in
                 isBlocked.signal()

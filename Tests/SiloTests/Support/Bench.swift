@@ -52,7 +52,10 @@ final class PartitionBench: Sendable {
         calls: TestCalls = TestCalls(),
         pace: RestoreThrottle? = nil, _ configure: (inout GrainLimits) -> Void = { _ in }, spans: SpanSink? = nil
     ) throws {
-        (self.log, self.codec, self.clock, self.partition) = (log, codec, clock, partition)
+        self.log = log
+        self.codec = codec
+        self.clock = clock
+        self.partition = partition
         var limits = GrainLimits()
         configure(&limits)
         partitioner = try Partitioner(partitionCount: partitionCount)

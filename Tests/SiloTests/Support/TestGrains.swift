@@ -151,7 +151,8 @@ struct Sleeper: Grain, Codable {
 
     static let handlers = Handlers<Self> {
         On(.orders) { grain, order, turn in
-            let (key, input) = (turn.key, order.input)
+            let key = turn.key
+            let input = order.input
             if input == "sleep" {
                 probe.note("begun \(key)")
                 await withCheckedContinuation { continuation in

@@ -58,7 +58,8 @@ public struct Middleware: Sendable {
         _ name: String, _ stage: Stage, _ value: any WritableKeyPath<MiddlewareSubject, Value> & Sendable,
         _ body: @escaping @Sendable (MiddlewareSubject, MiddlewareContext) async throws -> Decision<Value>
     ) {
-        (self.name, self.stage) = (name, stage)
+        self.name = name
+        self.stage = stage
         decide = { subject, context in
             switch try await body(subject, context) {
             case .allow: return .allow

@@ -52,7 +52,10 @@ package struct MiddlewareDecision: Codable, Sendable, Hashable {
     package var reason: String?
 
     package init(middleware: String, stage: Middleware.Stage, decision: Kind, reason: String? = nil) {
-        (self.middleware, self.stage, self.decision, self.reason) = (middleware, stage, decision, reason)
+        self.middleware = middleware
+        self.stage = stage
+        self.decision = decision
+        self.reason = reason
     }
 }
 
@@ -96,14 +99,20 @@ extension Kernel {
             switch try await middleware.decide(outcome.subject, context) {
             case .allow: break
             case .change(let changed):
-                (outcome.subject, record.decision) = (changed, .changed)
+                outcome.subject = changed
+                record.decision = .changed
                 // These describe the original request.
-                (outcome.subject.request.input, outcome.subject.request.tokensRead) = (nil, nil)
+                outcome.subject.request.input = nil
+                outcome.subject.request.tokensRead = nil
             case .respond(let text) where stage == .toolResult || stage == .output:
-                (outcome.subject.content, record.decision) = (MessageContent(text), .changed)
-            case .respond(let text): (outcome.verdict, record.decision) = (.respond(text), .responded)
+                outcome.subject.content = MessageContent(text)
+                record.decision = .changed
+            case .respond(let text):
+                outcome.verdict = .respond(text)
+                record.decision = .responded
             case .reject(let reason):
-                (outcome.verdict, record.decision) = (.reject(reason), .rejected)
+                outcome.verdict = .reject(reason)
+                record.decision = .rejected
                 record.reason = reason.truncated(toBytes: 1_000)
             case .requireApproval(let approvers, let timeout):
                 let approval = MiddlewareApproval(

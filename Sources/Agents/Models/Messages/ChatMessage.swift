@@ -167,7 +167,10 @@ public struct ProviderData: Codable, Sendable, Hashable {
     public var json: String
 
     /// Creates provider data from the provider's identifier and JSON text.
-    public init(provider: String, json: String) { (self.provider, self.json) = (provider, json) }
+    public init(provider: String, json: String) {
+        self.provider = provider
+        self.json = json
+    }
 
     var value: JSONValue? { try? JSONValue(parsing: json) }
 }

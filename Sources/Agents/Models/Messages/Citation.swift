@@ -12,7 +12,9 @@ public struct Citation: Codable, Sendable, Hashable {
 
     /// Creates a citation. Each parameter sets the property of the same name.
     public init(source: String, line: Int? = nil, title: String? = nil) {
-        (self.source, self.line, self.title) = (source, line, title)
+        self.source = source
+        self.line = line
+        self.title = title
     }
 
     /// The text with which a model cites the passage, such as `[runbooks/database.md:12]`.
@@ -25,7 +27,8 @@ public struct Citation: Codable, Sendable, Hashable {
         text.ranges(of: label).first { range in
             // A source without a line number can be an ordinary word, so it counts only inside brackets.
             guard line != nil || text[..<range.lowerBound].last(where: "[]".contains) == "[" else { return false }
-            let (before, after) = (text[..<range.lowerBound].last ?? " ", text[range.upperBound...].first ?? " ")
+            let before = text[..<range.lowerBound].last ?? " "
+            let after = text[range.upperBound...].first ?? " "
             return !after.isNumber && !after.isLetter && !before.isNumber && !before.isLetter
                 && !"/-_.".contains(before)
         }?.lowerBound

@@ -141,7 +141,9 @@ public struct Attachment: Codable, Sendable, Hashable {
 
     /// Creates an attachment from its source, its media type and an optional file name.
     public init(_ source: Source, mediaType: String, name: String? = nil) {
-        (self.source, self.mediaType, self.name) = (source, mediaType, name)
+        self.source = source
+        self.mediaType = mediaType
+        self.name = name
     }
 
     /// Creates an attachment from its contents, its media type and an optional file name.

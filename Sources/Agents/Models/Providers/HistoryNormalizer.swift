@@ -30,7 +30,10 @@ struct HistoryNormalizer {
         return normalizer.result
     }
 
-    private init(profile: ProviderProfile, provider: String) { (self.profile, self.provider) = (profile, provider) }
+    private init(profile: ProviderProfile, provider: String) {
+        self.profile = profile
+        self.provider = provider
+    }
 
     private mutating func add(_ original: ChatMessage) {
         var message = original
@@ -73,7 +76,8 @@ struct HistoryNormalizer {
         merged.parts = last.parts + message.parts
         if last.name != message.name {
             let named = [last, message].map { ($0.name.map { [ContentPart.text("\($0):")] } ?? []) + $0.parts }
-            (merged.name, merged.parts) = (nil, Array(named.joined()))
+            merged.name = nil
+            merged.parts = Array(named.joined())
         }
         result[result.count - 1] = merged
     }
@@ -121,7 +125,8 @@ struct HistoryNormalizer {
             case .short: id.utf8.count <= 40 && id == HistoryNormalizer.validName(id)
             case .nineCharacters: id.utf8.count == 9 && id.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber) }
             }
-        var (candidate, number) = (isValid ? id : "", usedIDs.count)
+        var candidate = isValid ? id : ""
+        var number = usedIDs.count
         while candidate.isEmpty || !usedIDs.insert(candidate).inserted {
             number += 1
             candidate = "c\(10_000_000 + number)"

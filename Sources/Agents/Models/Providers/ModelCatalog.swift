@@ -55,15 +55,19 @@ package final class ModelCatalog: Sendable {
         let onlyName = names.count == 1 && choosers.allSatisfy { environment[$0] == nil } ? names.first : nil
         let chosen = selected ?? (clients["default"] == nil ? onlyName : "default")
         if let own {
-            (defaultModel, reason) = (own, "provided by the application")
+            defaultModel = own
+            reason = "provided by the application"
         } else if let chosen, let client = clients[chosen] {
-            (defaultModel, reason) = (client, "model.\(chosen)")
+            defaultModel = client
+            reason = "model.\(chosen)"
         } else if let chosen, let client = try ModelCatalog.shorthand(chosen, environment, http) {
-            (defaultModel, reason) = (client, "chosen by agent.model")
+            defaultModel = client
+            reason = "chosen by agent.model"
         } else {
             (defaultModel, reason) = try ModelCatalog.fromEnvironment(environment, selected, names, http)
         }
-        (self.environment, self.http) = (environment, http)
+        self.environment = environment
+        self.http = http
         self.clients = Mutex(clients)
     }
 
@@ -84,7 +88,8 @@ package final class ModelCatalog: Sendable {
         if let client = try client(for: reference) { return client }
         guard let server = defaultModel as? ModelClient else { throw ModelCatalog.noServer(for: reference, names) }
         var configuration = server.configuration
-        (configuration.model, configuration.options) = (reference, [:])
+        configuration.model = reference
+        configuration.options = [:]
         return ModelClient(configuration, http: http)
     }
 

@@ -43,7 +43,10 @@ public final class ModelClient: ChatCompletion, EmbeddingModel {
         ///   - baseURL: The server's base URL. The default is the provider's.
         ///   - apiKey: The API key. The default is none.
         public init(provider: ProviderProfile, model: String, baseURL: String? = nil, apiKey: String? = nil) {
-            (self.provider, self.model, self.baseURL, self.apiKey) = (provider, model, baseURL, apiKey)
+            self.provider = provider
+            self.model = model
+            self.baseURL = baseURL
+            self.apiKey = apiKey
         }
 
         var url: String { baseURL ?? provider.baseURL ?? "" }
@@ -64,7 +67,8 @@ public final class ModelClient: ChatCompletion, EmbeddingModel {
     ///   - configuration: The connection settings.
     ///   - http: The HTTP client that sends the requests. The default is a new one.
     public init(_ configuration: Configuration, http: HTTPClient = HTTPClient()) {
-        (self.configuration, self.http) = (configuration, http)
+        self.configuration = configuration
+        self.http = http
         Secrets.shared.register(configuration.apiKey ?? "")
         Secrets.shared.registerCredentials(inURLs: configuration.url)
     }
@@ -153,9 +157,8 @@ public final class ModelClient: ChatCompletion, EmbeddingModel {
                     request, model: model, profile: profile, provider: tag(profile), isStreamed: receive != nil))
         }
         while true {
-            let (sent, reader) = (
-                body(for: profile), ResponseReader(profile: profile, provider: tag(profile), receive: receive)
-            )
+            let sent = body(for: profile)
+            let reader = ResponseReader(profile: profile, provider: tag(profile), receive: receive)
             let failure: ModelError
             do {
                 var httpRequest = httpRequest(

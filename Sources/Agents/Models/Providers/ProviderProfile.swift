@@ -115,15 +115,22 @@ extension ProviderProfile {
 
     /// Azure OpenAI. The URL is `https://RESOURCE.openai.azure.com/openai/v1`, and the model is a deployment's name.
     public static let azure = ProviderProfile("azure") {
-        ($0.domain, $0.keyVariable, $0.keyHeader) = (".azure.com", "AZURE_OPENAI_API_KEY", "api-key")
+        $0.domain = ".azure.com"
+        $0.keyVariable = "AZURE_OPENAI_API_KEY"
+        $0.keyHeader = "api-key"
         $0.setOpenAIRules()
     }
 
     /// Anthropic, through the Messages API.
     public static let anthropic = ProviderProfile("anthropic") {
         $0.setHost("https://api.anthropic.com", domain: "api.anthropic.com", key: "ANTHROPIC_API_KEY")
-        ($0.api, $0.keyHeader, $0.contextWindow, $0.toolCallIDs) = (.messages, "x-api-key", 200_000, .short)
-        ($0.acceptsDocuments, $0.acceptsImageURLs, $0.marksCachedPrefix) = (true, true, true)
+        $0.api = .messages
+        $0.keyHeader = "x-api-key"
+        $0.contextWindow = 200_000
+        $0.toolCallIDs = .short
+        $0.acceptsDocuments = true
+        $0.acceptsImageURLs = true
+        $0.marksCachedPrefix = true
         // The server can hold back the arguments of a tool call until they are complete.
         $0.idleTimeout = .seconds(120)
     }
@@ -132,7 +139,9 @@ extension ProviderProfile {
     public static let gemini = ProviderProfile("gemini") {
         $0.setHost(
             "https://generativelanguage.googleapis.com/v1beta/openai", domain: ".googleapis.com", key: "GEMINI_API_KEY")
-        ($0.contextWindow, $0.requiresThoughtSignature, $0.firstTokenTimeout) = (1_000_000, true, .seconds(300))
+        $0.contextWindow = 1_000_000
+        $0.requiresThoughtSignature = true
+        $0.firstTokenTimeout = .seconds(300)
         $0.unsupportedParameters = ["seed"]
         $0.unsupportedSchemaKeywords = [
             "$schema", "additionalProperties", "exclusiveMinimum", "exclusiveMaximum", "propertyNames",
@@ -142,30 +151,40 @@ extension ProviderProfile {
     /// DeepSeek.
     public static let deepSeek = ProviderProfile("deepseek") {
         $0.setHost("https://api.deepseek.com/v1", domain: "api.deepseek.com", key: "DEEPSEEK_API_KEY")
-        ($0.contextWindow, $0.requiresReasoningContent) = (128_000, true)
-        ($0.acceptsImages, $0.acceptsOutputSchema) = (false, false)
+        $0.contextWindow = 128_000
+        $0.requiresReasoningContent = true
+        $0.acceptsImages = false
+        $0.acceptsOutputSchema = false
     }
 
     /// Mistral.
     public static let mistral = ProviderProfile("mistral") {
         $0.setHost("https://api.mistral.ai/v1", domain: ".mistral.ai", key: "MISTRAL_API_KEY")
-        ($0.contextWindow, $0.toolCallIDs) = (128_000, .nineCharacters)
-        ($0.requiresAlternatingRoles, $0.acceptsImageURLs) = (true, true)
-        ($0.renamedParameters, $0.unsupportedParameters) = (["seed": "random_seed"], ["stream_options"])
+        $0.contextWindow = 128_000
+        $0.toolCallIDs = .nineCharacters
+        $0.requiresAlternatingRoles = true
+        $0.acceptsImageURLs = true
+        $0.renamedParameters = ["seed": "random_seed"]
+        $0.unsupportedParameters = ["stream_options"]
     }
 
     /// Groq.
     public static let groq = ProviderProfile("groq") {
         $0.setHost("https://api.groq.com/openai/v1", domain: "api.groq.com", key: "GROQ_API_KEY")
-        ($0.contextWindow, $0.acceptsProviderData, $0.acceptsImageURLs) = (128_000, false, true)
+        $0.contextWindow = 128_000
+        $0.acceptsProviderData = false
+        $0.acceptsImageURLs = true
         $0.renamedParameters = ["max_tokens": "max_completion_tokens"]
     }
 
     /// OpenRouter.
     public static let openRouter = ProviderProfile("openrouter") {
         $0.setHost("https://openrouter.ai/api/v1", domain: "openrouter.ai", key: "OPENROUTER_API_KEY")
-        ($0.toolCallIDs, $0.firstTokenTimeout) = (.short, .seconds(300))
-        ($0.acceptsDocuments, $0.acceptsImageURLs, $0.marksCachedPrefix) = (true, true, true)
+        $0.toolCallIDs = .short
+        $0.firstTokenTimeout = .seconds(300)
+        $0.acceptsDocuments = true
+        $0.acceptsImageURLs = true
+        $0.marksCachedPrefix = true
     }
 
     /// Ollama.
@@ -187,20 +206,28 @@ extension ProviderProfile {
     public static let openAICompatible = ProviderProfile("openai-compatible") { $0.requiresAlternatingRoles = true }
 
     private mutating func setHost(_ url: String, domain: String, key: String) {
-        (baseURL, self.domain, keyVariable) = (url, domain, key)
+        baseURL = url
+        self.domain = domain
+        keyVariable = key
     }
 
     private mutating func setOpenAIRules() {
-        (contextWindow, toolCallIDs, usesStrictSchemas) = (128_000, .short, true)
-        (acceptsDocuments, acceptsImageURLs) = (true, true)
+        contextWindow = 128_000
+        toolCallIDs = .short
+        usesStrictSchemas = true
+        acceptsDocuments = true
+        acceptsImageURLs = true
         renamedParameters = ["max_tokens": "max_completion_tokens"]
         // These models send nothing while they reason.
-        (firstTokenTimeout, idleTimeout) = (.seconds(300), .seconds(300))
+        firstTokenTimeout = .seconds(300)
+        idleTimeout = .seconds(300)
     }
 
     /// A local server may have to load the model and read the prompt on a CPU, and many chat templates are strict.
     private mutating func setLocalServer(_ url: String?) {
-        (baseURL, firstTokenTimeout, requiresAlternatingRoles) = (url, .seconds(300), true)
+        baseURL = url
+        firstTokenTimeout = .seconds(300)
+        requiresAlternatingRoles = true
     }
 
     /// Returns the profile of the provider that a URL belongs to, or `nil` if the host is unknown.

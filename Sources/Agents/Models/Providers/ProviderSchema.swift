@@ -52,7 +52,8 @@ struct ProviderSchema {
 
     private static func rewrite(_ schema: JSONValue, removing keywords: Set<String>, _ isStrict: Bool) -> JSONValue {
         guard case .object(let members) = schema else { return schema }
-        var (result, constraints): (JSONValue, [String]) = ([:], [])
+        var result: JSONValue = [:]
+        var constraints: [String] = []
         for (keyword, value) in members {
             switch (keyword, value) {
             case _

@@ -25,7 +25,9 @@ final class ResponseReader: Sendable {
 
     /// Creates a reader for one attempt. Pass `nil` as `receive` if the request is not streamed.
     init(profile: ProviderProfile, provider: String, receive: Receiver?) {
-        (self.profile, self.provider, self.receive) = (profile, provider, receive)
+        self.profile = profile
+        self.provider = provider
+        self.receive = receive
     }
 
     /// Whether the receiver has been given a chunk. The request can then no longer be retried without its knowledge.
@@ -75,7 +77,12 @@ final class ResponseReader: Sendable {
         }
     }
 
-    private func noteToken() { progress.withLock { ($0.deadline, $0.hasToken) = (.now + profile.idleTimeout, true) } }
+    private func noteToken() {
+        progress.withLock {
+            $0.deadline = .now + profile.idleTimeout
+            $0.hasToken = true
+        }
+    }
 
     private func decode(_ response: HTTPStream) async throws -> DecodedResponse {
         guard response.head.status == 200 else {
@@ -90,7 +97,9 @@ final class ResponseReader: Sendable {
             try format.receive(document: ResponseReader.parse(body, name: "The response"))
             return format.finish()
         }
-        var (events, size, isDone) = (ServerSentEvents(), 0, false)
+        var events = ServerSentEvents()
+        var size = 0
+        var isDone = false
         var chunks = response.body.makeAsyncIterator()
         while !isDone {
             let chunk = try await chunks.next()
@@ -126,7 +135,10 @@ final class ResponseReader: Sendable {
         for chunk in chunks where chunk != .text("") && chunk != .reasoning("") {
             guard let receive else { break }
             // The time that the receiver takes is not the model's.
-            progress.withLock { ($0.deadline, $0.hasDelivered) = (nil, true) }
+            progress.withLock {
+                $0.deadline = nil
+                $0.hasDelivered = true
+            }
             try await receive(chunk)
             noteToken()
         }

@@ -138,7 +138,8 @@ extension ServerError {
         let texts = messages.flatMap {
             [$0.content, $0.name ?? ""] + $0.toolCalls.flatMap { [$0.name, $0.arguments] }
         }
-        (echo.text, echo.parameter) = (texts.joined(separator: " ").lowercased(), nil)
+        echo.text = texts.joined(separator: " ").lowercased()
+        echo.parameter = nil
         return echo
     }
 

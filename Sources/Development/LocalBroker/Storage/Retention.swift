@@ -42,7 +42,9 @@ struct Retention: Sendable {
         query.bind(1, partitionID)
         var outcome = Outcome(logStartOffset: logStartOffset, firstTimestamp: nil, hasGarbage: false)
         while try query.step() {
-            let (lastOffset, timestamp, size) = (query.integer(0), query.integer(1), query.integer(2))
+            let lastOffset = query.integer(0)
+            let timestamp = query.integer(1)
+            let size = query.integer(2)
             guard lastOffset >= logStartOffset else {
                 outcome.hasGarbage = true
                 continue

@@ -17,7 +17,9 @@ public struct KnowledgeDocument: Codable, Sendable, Hashable {
 
     /// Creates a document. Each parameter sets the property of the same name.
     public init(name: String, text: String, metadata: [String: String] = [:]) {
-        (self.name, self.text, self.metadata) = (name, text, metadata)
+        self.name = name
+        self.text = text
+        self.metadata = metadata
     }
 
     /// The maximum size of ``text``, in bytes.
@@ -122,14 +124,17 @@ public struct KnowledgeCollection: Sendable {
         keeping kept: @autoclosure () -> [String] = [], budget: Budget? = nil
     ) async throws(OrchestraError) -> WorkflowHandle<KnowledgeUpdate> {
         try cluster.require(.manage, to: "change a knowledge collection")
-        var (batches, names): ([KnowledgeUpdate.Batch], Set<String>) = ([], [])
-        var (pending, size): ([KnowledgeDocument], Int) = ([], 0)
+        var batches: [KnowledgeUpdate.Batch] = []
+        var names: Set<String> = []
+        var pending: [KnowledgeDocument] = []
+        var size: Int = 0
         func upload(isLast: Bool) async throws(OrchestraError) {
             let isInline = isLast && batches.isEmpty
             batches.append(
                 .init(
                     documents: try await OffloadedValue(pending, mayBeInline: isInline, cluster), count: pending.count))
-            (pending, size) = ([], 0)
+            pending = []
+            size = 0
         }
         for document in documents {
             try document.validate()

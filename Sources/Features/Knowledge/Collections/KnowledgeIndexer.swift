@@ -80,8 +80,10 @@ struct KnowledgeIndexer {
         case .index(let documents): return Outcome(report: try await index(documents.open(collection.cluster)))
         case .clean(let removal): return Outcome(report: try await clean(removal?.open(collection.cluster)))
         case .prepareCopy:
-            var (target, worker) = (try await info(), try await describeWorker())
-            (target.model, target.dimensions) = (worker.model, worker.dimensions)
+            var target = try await info()
+            var worker = try await describeWorker()
+            target.model = worker.model
+            target.dimensions = worker.dimensions
             target.usesSecondIndex.toggle()
             try await store.deleteAll(in: collection.indexName(target))
             return Outcome(target: target)
@@ -117,11 +119,13 @@ struct KnowledgeIndexer {
     }
 
     private func index(_ documents: [KnowledgeDocument]) async throws -> KnowledgeUpdate.Report {
-        let (info, files) = (try await info(), try documents.map(KnowledgeIndexer.parts))
+        let info = try await info()
+        let files = try documents.map(KnowledgeIndexer.parts)
         let stored = try await store.versions(of: files.joined().map(\.id), in: collection.indexName(info))
         let changed = files.map { $0.filter { stored[$0.id] != $0.version } }
         var report = try await write(Array(changed.joined()), to: info)
-        (report.indexed, report.unchanged) = (changed.count { !$0.isEmpty }, changed.count(where: \.isEmpty))
+        report.indexed = changed.count { !$0.isEmpty }
+        report.unchanged = changed.count(where: \.isEmpty)
         return report
     }
 
@@ -148,9 +152,11 @@ struct KnowledgeIndexer {
 
     /// Embeds and stores parts.
     private func write(_ parts: [VectorDocument], to info: KnowledgeInfo) async throws -> KnowledgeUpdate.Report {
-        var (report, rest) = (KnowledgeUpdate.Report(), parts[...])
+        var report = KnowledgeUpdate.Report()
+        var rest = parts[...]
         while !rest.isEmpty {
-            var (group, texts): ([VectorDocument], [String]) = ([], [])
+            var group: [VectorDocument] = []
+            var texts: [String] = []
             while texts.count < KnowledgeIndexer.writeSize, let part = rest.popFirst() {
                 group.append(part)
                 texts += part.chunks.map(\.searchedText)
@@ -173,15 +179,20 @@ struct KnowledgeIndexer {
     }
 
     private func clean(_ removal: Removal?) async throws -> KnowledgeUpdate.Report {
-        var (info, entries, cursor): (_, [VectorListing.Entry], String?) = (try await info(), [], nil)
+        var info: _ = try await info()
+        var entries: [VectorListing.Entry] = []
+        var cursor: String? = nil
         repeat {
             let page = try await store.list(collection.indexName(info), after: cursor)
             entries += page.entries
             cursor = page.next
         } while cursor != nil
-        let (paths, exceptions) = (PathSet(removal?.paths ?? []), PathSet(removal?.except ?? []))
-        var (report, obsolete) = (KnowledgeUpdate.Report(), [String]())
-        (info.documentCount, info.chunkCount) = (0, 0)
+        let paths = PathSet(removal?.paths ?? [])
+        let exceptions = PathSet(removal?.except ?? [])
+        var report = KnowledgeUpdate.Report()
+        var obsolete = [String]()
+        info.documentCount = 0
+        info.chunkCount = 0
         for (name, parts) in Dictionary(grouping: entries, by: { KnowledgeIndexer.split($0.id).name }) {
             let first = parts.first { KnowledgeIndexer.split($0.id).part == 0 }
             let isRemoved = paths.contains(name) && !exceptions.contains(name)

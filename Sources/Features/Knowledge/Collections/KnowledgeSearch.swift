@@ -60,7 +60,8 @@ struct KnowledgeSearch: Workflow {
     }
 
     func perform(_ cluster: OrchestraClient, _ kernel: Kernel) async throws -> [Passage] {
-        let (collection, store) = (try cluster.knowledge(collection), kernel.retrievalServices.store)
+        let collection = try cluster.knowledge(collection)
+        let store = kernel.retrievalServices.store
         let info = try await collection.existingInfo()
         try collection.check(store, against: info)
         let place = collection.indexName(info)

@@ -92,14 +92,17 @@ public struct KnowledgeUpdate: Workflow {
 
     private func reindex(_ context: WorkflowContext) async throws -> Report {
         guard let target = try await perform(.prepareCopy, "prepare", context).target else { return Report() }
-        var (result, cursor, page): (Report, String?, Int) = (Report(), nil, 0)
+        var result: Report = Report()
+        var cursor: String? = nil
+        var page: Int = 0
         repeat {
             try report(
                 Progress(completed: result.chunks, total: max(target.chunkCount, result.chunks), unit: "chunks"),
                 context)
             page += 1
             let outcome = try await perform(.copy(to: target, after: cursor), "index \(page)", context)
-            (result, cursor) = (result + outcome.report, outcome.next)
+            result = result + outcome.report
+            cursor = outcome.next
         } while cursor != nil
         _ = try await perform(.activate(target), "switch", context)
         return result

@@ -257,7 +257,8 @@ struct MemoryBank: ErasableGrain, Codable, BuiltInGrain {
             guard var summary = log.slot(item.id)?.summary, summary.digest == item.digest, summary.isEmbedded != true,
                 var record = try await log.record(item.id, turn)
             else { continue }
-            (record.vector, summary.isEmbedded) = (item.vector, true)
+            record.vector = item.vector
+            summary.isEmbedded = true
             guard try log.put(record, id: item.id, summary, &turn) else { throw MemoryBank.full }
         }
     }

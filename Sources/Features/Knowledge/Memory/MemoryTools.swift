@@ -100,7 +100,8 @@ struct MemoryTools: Sendable {
     }
 
     private func recall(_ original: String, _ task: AgentContext) async throws -> String {
-        let (bank, query) = (try bank(task), original.truncated(toBytes: KnowledgeSearch.maximumQuerySize))
+        let bank = try bank(task)
+        let query = original.truncated(toBytes: KnowledgeSearch.maximumQuerySize)
         let embedded = try await embed(query, in: bank, task.kernel)
         let revision = try await bank.query(MemoryBank.GetIndexStatus()).value.revision
         let dimensions = embedded?.count ?? 0

@@ -26,7 +26,9 @@ public enum BM25 {
     /// Words are lowercased, English stop words are removed, and English inflections are stripped. Chinese, Japanese
     /// and Thai text has no spaces, so each of its characters and each pair of adjacent characters is a term.
     public static func terms(in text: String) -> [Int64] {
-        var (terms, word, previous): ([Int64], [UInt8], Unicode.Scalar?) = ([], [], nil)
+        var terms: [Int64] = []
+        var word: [UInt8] = []
+        var previous: Unicode.Scalar? = nil
         func endWord() {
             guard !word.isEmpty else { return }
             if !stopWords.contains(hash(word)) {

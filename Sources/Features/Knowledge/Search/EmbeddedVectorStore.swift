@@ -24,12 +24,14 @@ public struct EmbeddedVectorStore: VectorStore {
     public func write(_ documents: [VectorDocument], to collection: VectorCollection) async throws {
         let groups = Dictionary(grouping: documents) { EmbeddedVectorStore.bucket(of: $0.id) }
         try await change(Array(groups.keys), in: collection) { number, bucket in
-            var (pending, size): ([StoredDocument], Int) = ([], 0)
+            var pending: [StoredDocument] = []
+            var size: Int = 0
             for document in groups[number, default: []].map(StoredDocument.init) {
                 let bytes = try MessageCoding.encode(document).count
                 if !pending.isEmpty, size + bytes > EmbeddedVectorStore.commandSize {
                     _ = try await bucket.send(DocumentBucket.Write(documents: pending))
-                    (pending, size) = ([], 0)
+                    pending = []
+                    size = 0
                 }
                 pending.append(document)
                 size += bytes

@@ -66,7 +66,10 @@ struct RecordLog<Record: Codable & Sendable, Summary: Codable & Sendable>: Codab
 
     mutating func removeAll(_ turn: inout Turn) {
         turn.removeAll(from: RecordLog.list)
-        (slots, obsoleteBytes, revision, generation) = ([], 0, revision + 1, generation + 1)
+        slots = []
+        obsoleteBytes = 0
+        revision = revision + 1
+        generation = generation + 1
     }
 
     /// Rewrites the list without the records that were replaced or deleted.
@@ -79,12 +82,14 @@ struct RecordLog<Record: Codable & Sendable, Summary: Codable & Sendable>: Codab
         for (index, bytes) in kept.enumerated() {
             slots[index].position = try turn.append(bytes, toList: RecordLog.list.name)
         }
-        (obsoleteBytes, generation) = (0, generation + 1)
+        obsoleteBytes = 0
+        generation = generation + 1
     }
 
     /// Answers a ``ReadRecords`` query. `elements` is the whole list.
     func page(_ query: ReadRecords<Record>, _ elements: [Bytes]) throws -> ReadRecords<Record>.Reply {
-        var (page, size) = (ReadRecords<Record>.Reply(generation: generation), 0)
+        var page = ReadRecords<Record>.Reply(generation: generation)
+        var size = 0
         for slot in slots where slot.position >= query.position && (query.id?.hasSameBytes(as: slot.id) ?? true) {
             size += slot.size
             guard size <= 1 << 20 || page.records.isEmpty else {
@@ -116,13 +121,19 @@ extension GrainReference {
     /// Reads all records of the grain's ``RecordLog``. The result includes every change made before the call.
     func records<Record>(_: Record.Type, id: (Record) -> String) async throws(OrchestraError) -> [Record]
     where Record: Codable & Sendable {
-        var (records, position, generation): ([Record], Int?, Int?) = ([], 0, nil)
+        var records: [Record] = []
+        var position: Int? = 0
+        var generation: Int? = nil
         while let next = position {
             let page = try await query(ReadRecords<Record>(position: next)).value
             if page.generation == generation ?? page.generation {
-                (records, position, generation) = (records + page.records, page.next, page.generation)
+                records = records + page.records
+                position = page.next
+                generation = page.generation
             } else {
-                (records, position, generation) = ([], 0, nil)
+                records = []
+                position = 0
+                generation = nil
             }
         }
         // A record that was replaced between two pages appears twice.

@@ -73,12 +73,16 @@ final class SearchSegment: Sendable {
 
     /// Indexes documents. Vectors with another number of dimensions are ignored.
     init(_ stored: [StoredDocument], dimensions: Int) {
-        var (documents, chunks, vectors) = (stored, [Chunk](), [Int8]())
-        var (occurrences, textBytes): ([(term: Int64, chunk: Int32)], Int) = ([], 0)
+        var documents = stored
+        var chunks = [Chunk]()
+        var vectors = [Int8]()
+        var occurrences: [(term: Int64, chunk: Int32)] = []
+        var textBytes: Int = 0
         vectors.reserveCapacity(stored.reduce(0) { $0 + $1.chunks.count } * dimensions)
         for (number, document) in stored.enumerated() {
             for (index, chunk) in document.chunks.enumerated() {
-                let (terms, bytes) = (BM25.terms(in: chunk.withoutVector.searchedText), chunk.vector?.bytes ?? [])
+                let terms = BM25.terms(in: chunk.withoutVector.searchedText)
+                let bytes = chunk.vector?.bytes ?? []
                 let hasVector = dimensions > 0 && bytes.count == dimensions
                 for term in terms { occurrences.append((term, Int32(chunks.count))) }
                 vectors += hasVector ? bytes : [Int8](repeating: 0, count: dimensions)
@@ -91,7 +95,9 @@ final class SearchSegment: Sendable {
             }
         }
         occurrences.sort(by: <)
-        var (terms, offsets, postings) = ([Int64](), [Int32](), [Posting]())
+        var terms = [Int64]()
+        var offsets = [Int32]()
+        var postings = [Posting]()
         for (term, chunk) in occurrences {
             if terms.last != term {
                 terms.append(term)
@@ -102,14 +108,20 @@ final class SearchSegment: Sendable {
             }
             postings.append(Posting(chunk: chunk, frequency: 1))
         }
-        (self.documents, self.chunks, self.vectors, self.dimensions) = (documents, chunks, vectors, dimensions)
-        (self.terms, self.offsets, self.postings) = (terms, offsets + [Int32(postings.count)], postings)
+        self.documents = documents
+        self.chunks = chunks
+        self.vectors = vectors
+        self.dimensions = dimensions
+        self.terms = terms
+        self.offsets = offsets + [Int32(postings.count)]
+        self.postings = postings
         totalLength = occurrences.count
         size = textBytes + stored.count * 400 + vectors.count + terms.capacity * 12 + postings.capacity * 8
     }
 
     fileprivate func postings(of term: Int64) -> ArraySlice<Posting> {
-        var (low, high) = (0, terms.count)
+        var low = 0
+        var high = terms.count
         while low < high {
             let middle = (low + high) / 2
             if terms[middle] < term { low = middle + 1 } else { high = middle }

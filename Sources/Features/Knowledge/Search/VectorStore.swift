@@ -50,7 +50,10 @@ public struct VectorCollection: Sendable {
 
     /// Identifies a collection. Each parameter sets the property of the same name.
     public init(tenant: String?, name: String, dimensions: Int, cluster: OrchestraClient) {
-        (self.tenant, self.name, self.dimensions, self.cluster) = (tenant, name, dimensions, cluster)
+        self.tenant = tenant
+        self.name = name
+        self.dimensions = dimensions
+        self.cluster = cluster
     }
 }
 
@@ -69,7 +72,10 @@ public struct VectorDocument: Sendable, Hashable {
 
         /// Creates a chunk. Each parameter sets the property of the same name.
         public init(title: String = "", text: String, line: Int = 1, vector: [Float] = []) {
-            (self.title, self.text, self.line, self.vector) = (title, text, line, vector)
+            self.title = title
+            self.text = text
+            self.line = line
+            self.vector = vector
         }
 
         /// The title and the passage, which is the text that searches match.
@@ -90,7 +96,10 @@ public struct VectorDocument: Sendable, Hashable {
 
     /// Creates a document. Each parameter sets the property of the same name.
     public init(id: String, version: String, metadata: [String: String] = [:], chunks: [Chunk]) {
-        (self.id, self.version, self.metadata, self.chunks) = (id, version, metadata, chunks)
+        self.id = id
+        self.version = version
+        self.metadata = metadata
+        self.chunks = chunks
     }
 }
 
@@ -107,7 +116,9 @@ public struct VectorListing: Sendable {
 
         /// Creates an entry. Each parameter sets the property of the same name.
         public init(id: String, version: String, chunkCount: Int) {
-            (self.id, self.version, self.chunkCount) = (id, version, chunkCount)
+            self.id = id
+            self.version = version
+            self.chunkCount = chunkCount
         }
     }
 
@@ -117,7 +128,10 @@ public struct VectorListing: Sendable {
     public var next: String?
 
     /// Creates a page. Each parameter sets the property of the same name.
-    public init(entries: [Entry], next: String?) { (self.entries, self.next) = (entries, next) }
+    public init(entries: [Entry], next: String?) {
+        self.entries = entries
+        self.next = next
+    }
 }
 
 /// One search in a ``VectorStore``. Orchestra combines a keyword and a vector search into a hybrid search.
@@ -139,7 +153,9 @@ public struct VectorQuery: Sendable {
 
     /// Creates a query. Each parameter sets the property of the same name.
     public init(_ criterion: Criterion, filter: [String: String] = [:], limit: Int) {
-        (self.criterion, self.filter, self.limit) = (criterion, filter, limit)
+        self.criterion = criterion
+        self.filter = filter
+        self.limit = limit
     }
 }
 
@@ -159,8 +175,10 @@ public struct VectorMatch: Sendable, Hashable {
     /// Creates a match. Each parameter sets the property of the same name.
     public init(documentID: String, index: Int, chunk: VectorDocument.Chunk, metadata: [String: String], score: Double)
     {
-        (self.documentID, self.index, self.chunk, self.metadata, self.score) = (
-            documentID, index, chunk, metadata, score
-        )
+        self.documentID = documentID
+        self.index = index
+        self.chunk = chunk
+        self.metadata = metadata
+        self.score = score
     }
 }

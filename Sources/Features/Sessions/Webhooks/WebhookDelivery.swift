@@ -43,8 +43,10 @@ package struct WebhookDelivery: Workflow {
     private var status = Status()
 
     init(_ notification: NotificationEvent, to subscription: Subscription, of session: String) {
-        (self.session, self.subscription) = (session, subscription.id)
-        (self.notification, keyID) = (notification, subscription.grant.keyID)
+        self.session = session
+        self.subscription = subscription.id
+        self.notification = notification
+        keyID = subscription.grant.keyID
     }
 
     /// The value of the `webhook-id` header, which is the same in every attempt and replay.
@@ -97,11 +99,17 @@ package struct WebhookDelivery: Workflow {
 
     private mutating func record(_ outcome: WebhookSender.Outcome, _ context: WorkflowContext) {
         let first = status.firstAttemptAt ?? context.now
-        (status.attempts, status.firstAttemptAt, status.lastAttemptAt) = (status.attempts + 1, first, context.now)
+        status.attempts = status.attempts + 1
+        status.firstAttemptAt = first
+        status.lastAttemptAt = context.now
         switch outcome {
         case .delivered: status.state = .delivered
-        case .gone: (status.state, status.lastError) = (.failed, WebhookDelivery.goneReason)
-        case .stopped(let reason): (status.state, status.lastError) = (.failed, reason)
+        case .gone:
+            status.state = .failed
+            status.lastError = WebhookDelivery.goneReason
+        case .stopped(let reason):
+            status.state = .failed
+            status.lastError = reason
         case .failed(let reason, let retryAfter):
             status.lastError = reason.truncated(toBytes: 500)
             guard context.now < first + WebhookDelivery.retryPeriod else {

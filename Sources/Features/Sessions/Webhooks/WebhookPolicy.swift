@@ -26,7 +26,8 @@ package struct WebhookPolicy: Sendable {
                 .invalidArgument, "The webhook's URL is invalid.",
                 nextStep: "Use an http or https URL of up to 2,000 ASCII characters, without a user name or password.")
         }
-        let (host, port) = (parts.2.lowercased(), parts.3 ?? (parts.1 == "https" ? "443" : "80"))
+        let host = parts.2.lowercased()
+        let port = parts.3 ?? (parts.1 == "https" ? "443" : "80")
         if internalHosts.contains(host) || internalHosts.contains("\(host):\(port)") { return true }
         let isAddress = host.hasPrefix("[") || host.allSatisfy { $0.isNumber || $0 == "." }
         let isLocalName = host == "localhost" || host.hasSuffix(".localhost")

@@ -26,7 +26,10 @@ package struct WebhookSender: Sendable {
     private let policy: WebhookPolicy
     private let http: HTTPClient
 
-    package init(policy: WebhookPolicy, http: HTTPClient) { (self.policy, self.http) = (policy, http) }
+    package init(policy: WebhookPolicy, http: HTTPClient) {
+        self.policy = policy
+        self.http = http
+    }
 
     package var activity: Activity<WebhookDelivery, Outcome> { WebhookSender.makeActivity(attempt) }
 
@@ -65,7 +68,8 @@ package struct WebhookSender: Sendable {
     }
 
     private static func request(for delivery: WebhookDelivery, to webhook: Webhook, now: Timestamp) -> HTTPRequest {
-        let (body, timestamp) = (delivery.notification.json.jsonBytes, "\(now.millisecondsSinceEpoch / 1_000)")
+        let body = delivery.notification.json.jsonBytes
+        let timestamp = "\(now.millisecondsSinceEpoch / 1_000)"
         let signatures = webhook.secrets(at: now).compactMap {
             WebhookSignature.sign(body, id: delivery.id, timestamp: timestamp, secret: $0)
         }

@@ -34,7 +34,10 @@ package final class Access: Sendable {
     ///   - issuer: The issuer whose tokens are accepted in addition to API keys. The default is none.
     ///   - rate: The rate limit for each caller. The default is no limit.
     init(isOpen: Bool, isOpenToProxies: Bool = false, issuer: TokenIssuer? = nil, rate: RateLimit? = nil) {
-        (self.isOpen, self.isOpenToProxies, self.issuer, self.rate) = (isOpen, isOpenToProxies, issuer, rate)
+        self.isOpen = isOpen
+        self.isOpenToProxies = isOpenToProxies
+        self.issuer = issuer
+        self.rate = rate
     }
 
     /// The reason why a gateway that requires credentials cannot check keys yet, or `nil` if it can.

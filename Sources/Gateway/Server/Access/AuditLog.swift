@@ -21,7 +21,9 @@ struct AuditLog: Sendable {
         private let facts: Mutex<(workflow: String?, details: Logger.Metadata)>
 
         fileprivate init(_ logger: Logger, action: String, caller: Caller, details: Logger.Metadata) {
-            (self.logger, self.action, self.caller) = (logger, action, caller)
+            self.logger = logger
+            self.action = action
+            self.caller = caller
             facts = Mutex((nil, details))
         }
 

@@ -22,7 +22,9 @@ struct UnverifiedJWT: Sendable {
         guard let data = Data(base64Encoded: base64), let header = try? JSONValue(parsing: Array(data)),
             let algorithm = header["alg"]?.stringValue, header["crit"] == nil
         else { return nil }
-        (self.text, self.algorithm, keyID) = (text, algorithm, header["kid"]?.stringValue)
+        self.text = text
+        self.algorithm = algorithm
+        keyID = header["kid"]?.stringValue
     }
 }
 
@@ -82,7 +84,8 @@ struct JWKS: Sendable {
 
     private static func key(_ json: JSONValue) async throws -> Key? {
         func text(_ name: String) -> String { json[name]?.stringValue ?? "" }
-        let (id, verifier) = (json["kid"]?.stringValue, JWTKeyCollection())
+        let id = json["kid"]?.stringValue
+        let verifier = JWTKeyCollection()
         switch (text("kty"), text("crv")) {
         case ("RSA", _):
             // JWTKit rejects keys that are shorter than 2,048 bits.

@@ -35,7 +35,12 @@ struct Principal: Sendable {
     /// The unauthenticated caller of an open gateway. It has every scope.
     static let anonymous = Principal()
 
-    private init() { (caller, scopes, tenant, expiresAt) = (.anonymous, Set(Scope.allCases), .none, nil) }
+    private init() {
+        caller = .anonymous
+        scopes = Set(Scope.allCases)
+        tenant = .none
+        expiresAt = nil
+    }
 
     /// Creates an authenticated principal.
     ///
@@ -47,16 +52,21 @@ struct Principal: Sendable {
         expiresAt: Timestamp?
     ) {
         self.scopes = tenant == .none ? scopes : scopes.subtracting(Scope.ofCluster)
-        (self.tenant, self.expiresAt) = (tenant, expiresAt)
+        self.tenant = tenant
+        self.expiresAt = expiresAt
         let permissions: [Scope: Caller.Permission] = [
             .readWorkflows: .read, .manageWorkflows: .manage, .decide: .decide,
         ]
         var fields = Caller.Fields()
-        (fields.authentication, fields.user, fields.keyID, fields.claims) = (authentication, user, keyID, claims)
+        fields.authentication = authentication
+        fields.user = user
+        fields.keyID = keyID
+        fields.claims = claims
         fields.homeTenant = tenant == .none ? nil : tenant.name
         fields.groups = groups ?? []
         fields.permissions = Set(scopes.compactMap { permissions[$0] } + (groups == nil ? [.anyGroup] : []))
-        (fields.isDirect, fields.otherRequesters) = (true, otherRequesters)
+        fields.isDirect = true
+        fields.otherRequesters = otherRequesters
         caller = Caller(fields)
     }
 

@@ -38,7 +38,10 @@ package final class TokenIssuer: Sendable {
     package init(
         _ name: String, audience: String, logger: Logger, load: @escaping @Sendable () async throws -> [UInt8]
     ) {
-        (self.name, self.audience, self.logger, self.load) = (name, audience, logger, load)
+        self.name = name
+        self.audience = audience
+        self.logger = logger
+        self.load = load
     }
 
     /// Verifies a token and returns its principal.

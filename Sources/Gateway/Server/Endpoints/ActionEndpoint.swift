@@ -30,7 +30,8 @@ struct ActionEndpoint: Sendable {
 
     /// Handles `POST /v1/workflows/{id}/signal-with-start` with `{"workflow", "input", "signal", "value"?}`.
     func signalWithStart(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        let (id, calls) = (try context.workflowID(isChange: true), calls.from(context))
+        let id = try context.workflowID(isChange: true)
+        let calls = calls.from(context)
         let key = try request.idempotencyKey()
         let members = ["workflow", "input", "signal", "value"]
         return try await bodies.members(members, request, context, mayBeLarge: true) { body in
@@ -65,7 +66,8 @@ struct ActionEndpoint: Sendable {
 
     /// Handles `GET /v1/workflows/{id}/queries/{name}`.
     func query(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        let (id, calls) = (try context.workflowID(isChange: false), calls.from(context))
+        let id = try context.workflowID(isChange: false)
+        let calls = calls.from(context)
         let name = context.parameters.get("name")?.percentDecoded ?? ""
         let json = try await bodies.admit(context) {
             try await calls.cluster.grain(WorkflowGrain.self, key: id)
@@ -104,7 +106,8 @@ struct ActionEndpoint: Sendable {
 
     /// Handles `POST /v1/workflows/{id}/resume`.
     func resume(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        let (id, calls) = (try context.workflowID(isChange: true), calls.from(context))
+        let id = try context.workflowID(isChange: true)
+        let calls = calls.from(context)
         return try await bodies.members([], request, context) { _ in
             let reply = try await calls.send(Resume(), to: id, timeout: limits.callTimeout * 2)
             return .json(.ok, try await calls.answer(for: context.principal, reply, timeout: limits.callTimeout))
@@ -113,7 +116,8 @@ struct ActionEndpoint: Sendable {
 
     /// Handles `POST /v1/workflows/{id}/reset` with `{"to": "a step"}`.
     func reset(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        let (id, calls) = (try context.workflowID(isChange: true), calls.from(context))
+        let id = try context.workflowID(isChange: true)
+        let calls = calls.from(context)
         return try await bodies.members(["to"], request, context) { body in
             guard let step = try body.text("to") else {
                 throw Problem(
@@ -129,7 +133,8 @@ struct ActionEndpoint: Sendable {
 
     /// Handles `POST /v1/workflows/{id}/fork` with `{"from": "a step", "input"?, "id"?}`.
     func fork(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        let (original, calls) = (try context.workflowID(isChange: true), calls.from(context))
+        let original = try context.workflowID(isChange: true)
+        let calls = calls.from(context)
         return try await bodies.members(["from", "input", "id"], request, context, mayBeLarge: true) { body in
             guard let step = try body.text("from") else {
                 throw Problem(

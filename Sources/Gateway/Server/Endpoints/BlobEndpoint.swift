@@ -43,7 +43,8 @@ struct BlobEndpoint: Sendable {
     /// Handles `GET /v1/blobs/{id}`.
     func download(_ request: Request, _ context: Routes.Context) async throws -> Response {
         let key = try context.workflowID(isChange: false)
-        let (blobs, id) = (calls.from(context).cluster.blobs(of: key), Tenant(owning: key).removingPrefixes(from: key))
+        let blobs = calls.from(context).cluster.blobs(of: key)
+        let id = Tenant(owning: key).removingPrefixes(from: key)
         let info = try await blobs.info(of: id)
         let mediaType = BlobEndpoint.isMediaType(info.mediaType) ? info.mediaType : "application/octet-stream"
         var response = try await bodies.largeResponse(size: info.size, contentType: mediaType, context) {

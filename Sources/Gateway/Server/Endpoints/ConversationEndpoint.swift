@@ -28,7 +28,8 @@ struct ConversationEndpoint: Sendable {
 
     /// Handles `GET /v1/conversations/{id}`.
     func show(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        let (id, calls) = (try context.workflowID(isChange: false), calls.from(context))
+        let id = try context.workflowID(isChange: false)
+        let calls = calls.from(context)
         // Reading a list does not run the workflow's access check, but this query does.
         _ = try await calls.status(of: id, timeout: admission.limits.callTimeout * 2)
         let (messages, usage, decisions) = try await calls.cluster.transcript(
@@ -58,7 +59,8 @@ struct ConversationEndpoint: Sendable {
     /// Handles `POST /v1/conversations/{id}` with `{"agent", "text", "attachments"?, "message"?, "ifBusy"?,
     /// "reasoning"?}`.
     func send(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        let (id, calls) = (try context.workflowID(isChange: true), calls.from(context))
+        let id = try context.workflowID(isChange: true)
+        let calls = calls.from(context)
         let members = ["agent", "text", "attachments", "message", "ifBusy", "reasoning"]
         let (conversation, message) = try await bodies.members(members, request, context, mayBeLarge: true) { body in
             let attachments = try ConversationEndpoint.attachments(body["attachments"] ?? [])

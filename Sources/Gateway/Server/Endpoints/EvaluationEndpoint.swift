@@ -32,7 +32,8 @@ struct EvaluationEndpoint: Sendable {
                 "fixture", "Exports a workflow or a conversation as a fixture for tests.", for: .manageWorkflows,
                 answer: ["type": "object"])
         ) { _, context in
-            let (id, cluster) = (try context.workflowID(isChange: false), services.calls.from(context).cluster)
+            let id = try context.workflowID(isChange: false)
+            let cluster = services.calls.from(context).cluster
             return try await bodies.admit(context) {
                 .json(.ok, text: Array(try MessageCoding.encode(await cluster.recordedRun(of: id))))
             }

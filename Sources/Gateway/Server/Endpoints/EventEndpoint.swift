@@ -14,7 +14,8 @@ struct EventEndpoint: Sendable {
     /// Handles `GET /v1/workflows/{id}/events`. Streams the workflow's steps, their results and its status until the
     /// workflow finishes.
     func workflow(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        let (id, calls) = (try context.workflowID(isChange: false), calls.from(context))
+        let id = try context.workflowID(isChange: false)
+        let calls = calls.from(context)
         // Fetch the first batch before the stream starts, so that an error can still set the HTTP status.
         let first = try await next(id, after: request.headers[.lastEventID], timeout: .zero, calls)
         // A browser reconnects whenever a stream ends, unless it receives 204.

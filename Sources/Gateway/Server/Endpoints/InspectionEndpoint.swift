@@ -66,9 +66,8 @@ struct InspectionEndpoint: Sendable {
 
     private func conversations(_ request: Request, _ context: Routes.Context) async throws -> Response {
         let parameters = try QueryParameters(request.uri.query, known: ["agent", "owner", "text", "after", "limit"])
-        let (limit, text) = (
-            try parameters.number("limit", in: 1...200, default: 50), parameters["text"]?.lowercased() ?? ""
-        )
+        let limit = try parameters.number("limit", in: 1...200, default: 50)
+        let text = parameters["text"]?.lowercased() ?? ""
         var filter = WorkflowFilter(name: Conversation.name, owner: parameters["owner"])
         if let agent = parameters["agent"] {
             guard Agent.isValid(agent) else {
@@ -78,9 +77,10 @@ struct InspectionEndpoint: Sendable {
         }
         let cluster = services.calls.cluster.listing(for: context)
         return try await bodies.admit(context) {
-            var (rows, cursor, searched, isIncomplete): ([JSONValue], String?, Int, Bool) = (
-                [], parameters.cursor, 0, false
-            )
+            var rows: [JSONValue] = []
+            var cursor: String? = parameters.cursor
+            var searched: Int = 0
+            var isIncomplete: Bool = false
             repeat {
                 let page = try await cluster.workflows(matching: filter, limit: limit, after: cursor)
                 for (workflow, summary) in zip(page.workflows, try await cluster.summaries(of: page.workflows)) {
@@ -88,7 +88,9 @@ struct InspectionEndpoint: Sendable {
                     guard text.isEmpty || fields.contains(where: { $0.lowercased().contains(text) }) else { continue }
                     rows.append(InspectionEndpoint.row(workflow, summary))
                 }
-                (cursor, searched, isIncomplete) = (page.next, searched + limit, isIncomplete || page.isIncomplete)
+                cursor = page.next
+                searched = searched + limit
+                isIncomplete = isIncomplete || page.isIncomplete
             } while cursor != nil && rows.count < limit && searched < InspectionEndpoint.maximumSearched
             return .json(
                 .ok, ["conversations": .array(rows), "next": .string(cursor), "incomplete": .bool(isIncomplete)])
@@ -106,7 +108,8 @@ struct InspectionEndpoint: Sendable {
     }
 
     private func modelCalls(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        let (id, cluster) = (try context.workflowID(isChange: false), services.calls.from(context).cluster)
+        let id = try context.workflowID(isChange: false)
+        let cluster = services.calls.from(context).cluster
         let transcript = try await bodies.admit(context) {
             try await cluster.recordedTranscript(of: id, largeMessageBytes: 0)
         }
@@ -122,7 +125,8 @@ struct InspectionEndpoint: Sendable {
     }
 
     private func modelCall(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        let (id, cluster) = (try context.workflowID(isChange: false), services.calls.from(context).cluster)
+        let id = try context.workflowID(isChange: false)
+        let cluster = services.calls.from(context).cluster
         let transcript = try await bodies.admit(context) {
             try await cluster.recordedTranscript(of: id, largeMessageBytes: services.limits.maximumBodySize)
         }
@@ -141,9 +145,11 @@ struct InspectionEndpoint: Sendable {
     }
 
     private func inputs(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        let (id, cluster) = (try context.workflowID(isChange: false), services.calls.from(context).cluster)
+        let id = try context.workflowID(isChange: false)
+        let cluster = services.calls.from(context).cluster
         let history = try await bodies.admit(context) { try await cluster.history(of: id) }
-        var (steps, room): ([JSONValue.Member], Int) = ([], InspectionEndpoint.maximumInputBytes)
+        var steps: [JSONValue.Member] = []
+        var room: Int = InspectionEndpoint.maximumInputBytes
         for step in history.steps.reversed() where ![.entries, .event].contains(step.request.kind) {
             guard let input = step.request.input, input.utf8.count <= room else { continue }
             room -= input.utf8.count

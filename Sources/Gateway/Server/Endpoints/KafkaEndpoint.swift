@@ -40,7 +40,8 @@ struct KafkaEndpoint: Sendable {
     private func describe(_ pool: AgentPool, _ agents: [String], _ admin: Admin) async throws -> JSONValue {
         let count = try await admin.partitionCounts(of: [pool.topic], timeout: KafkaEndpoint.timeout)[pool.topic] ?? 0
         let group = try await admin.describeGroup(pool.groupID, timeout: KafkaEndpoint.timeout)
-        var (open, done): (Int64, Int64) = (0, 0)
+        var open: Int64 = 0
+        var done: Int64 = 0
         for partition in (0..<count).map({ TopicPartition(topic: pool.topic, partition: $0) }) {
             let (low, high) = try await admin.watermarks(of: partition, timeout: KafkaEndpoint.timeout)
             let position = max(group.offsets[partition] ?? low, low)
@@ -101,7 +102,8 @@ struct KafkaEndpoint: Sendable {
         let consumer = try PartitionConsumer(kafka, isolation: .readCommitted, logger: logger)
         let reading = Task {
             let stream = try await consumer.open(starts)
-            var (records, open): ([ConsumedRecord], Set<TopicPartition>) = ([], Set(starts.keys))
+            var records: [ConsumedRecord] = []
+            var open: Set<TopicPartition> = Set(starts.keys)
             while !open.isEmpty, records.count < count ?? .max {
                 for event in try await stream.next(maximumRecords: 500) {
                     switch event {

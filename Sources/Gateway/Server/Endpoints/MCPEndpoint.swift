@@ -37,8 +37,11 @@ struct MCPEndpoint: Sendable {
         bodies: RequestBodies, version: String
     ) {
         tools = MCPTool.all(admission.agents, admission.workflows)
-        (self.calls, self.streams, self.limits) = (calls, streams, admission.limits)
-        (self.bodies, self.version) = (bodies, version)
+        self.calls = calls
+        self.streams = streams
+        self.limits = admission.limits
+        self.bodies = bodies
+        self.version = version
     }
 
     /// Handles `POST /mcp`.
@@ -177,7 +180,8 @@ struct MCPEndpoint: Sendable {
     ) async throws -> Response {
         let workflowID = try context.principal.key(UUID().uuidString.lowercased(), isChange: true)
         context.audit?.note(workflow: workflowID, ["tool": tool])
-        let (calls, size) = (calls.from(context), start.input.text.utf8.count)
+        let calls = calls.from(context)
+        let size = start.input.text.utf8.count
         // Closing the connection is how clients cancel.
         @Sendable func abandon() async { _ = try? await calls.cancel(workflowID, timeout: .seconds(5)) }
         guard request.headers[.accept]?.contains("text/event-stream") == true else {
@@ -207,7 +211,8 @@ struct MCPEndpoint: Sendable {
         do {
             let snapshot = try await cancelWhenGracefulShutdown { try await run(start, id, calls) }
             guard snapshot.status == .completed else { return result(snapshot.error ?? "", isError: true) }
-            let (output, blobs) = (snapshot.output ?? "", calls.cluster.blobs(of: id))
+            let output = snapshot.output ?? ""
+            let blobs = calls.cluster.blobs(of: id)
             if let blob = BlobReference(output)?.id, try await blobs.info(of: blob).size > limits.maximumBodySize {
                 return result(
                     "The result is too large for a message. Download it from /v1/blobs/\(blob).", isError: false)
@@ -327,7 +332,9 @@ private struct JSONRPCError: Error {
     var isModern: Bool
 
     init(_ code: Code, _ message: String, isModern: Bool = false) {
-        (self.code, self.message, self.isModern) = (code, message, isModern)
+        self.code = code
+        self.message = message
+        self.isModern = isModern
     }
 
     var status: HTTPResponse.Status {

@@ -30,7 +30,8 @@ struct MemoryEndpoint: Sendable {
     ) {
         func add(_ method: HTTPRequest.Method, _ path: String, _ endpoint: Endpoint, _ handler: @escaping Handler) {
             var endpoint = endpoint
-            (endpoint.name, endpoint.scope) = ("\(name).\(endpoint.name)", permission)
+            endpoint.name = "\(name).\(endpoint.name)"
+            endpoint.scope = permission
             routes.add(method, RouterPath("\(prefix)/memories\(path)"), endpoint) { request, context in
                 // The memories of a removed agent can still be listed and deleted.
                 if method == .post, case .agent(let agent) = try scope(context), !agents.contains(agent) {

@@ -71,7 +71,8 @@ struct OperationEndpoint: Sendable {
     }
 
     private func delete(isConversation: Bool, _ context: Routes.Context) async throws -> Response {
-        let (id, calls) = (try context.workflowID(isChange: true), services.calls.from(context))
+        let id = try context.workflowID(isChange: true)
+        let calls = services.calls.from(context)
         let timeout = services.limits.callTimeout
         try await bodies.admit(context) {
             // The query makes the owner process a start event that was accepted only a moment ago.

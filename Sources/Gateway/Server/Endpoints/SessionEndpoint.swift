@@ -100,7 +100,8 @@ struct SessionEndpoint: Sendable {
 
     private func notifications(_ request: Request, _ context: Routes.Context) async throws -> Response {
         let parameters = try QueryParameters(request.uri.query, known: ["after", "limit", "wait"])
-        let (session, (after, limit)) = (try session(context), try SessionEndpoint.range(parameters))
+        let session = try session(context)
+        let (after, limit) = try SessionEndpoint.range(parameters)
         let wait = try WaitParameter.read(parameters, maximum: bodies.limits.maximumWait) ?? .zero
         let page: UserSession.InboxPage
         if wait > .zero, waits.acquire(for: context.holder) {

@@ -33,7 +33,9 @@ struct TriggerRequest: Sendable, Hashable {
             throw JSONParseError(reason: "the field \"workflow\" is missing")
         }
         guard let input else { throw JSONParseError(reason: "the field \"input\" is missing") }
-        (self.workflow, self.input, id) = (workflow, input, texts["id"])
+        self.workflow = workflow
+        self.input = input
+        id = texts["id"]
         startAt = try texts["startAt"].map(TriggerRequest.instant)
     }
 

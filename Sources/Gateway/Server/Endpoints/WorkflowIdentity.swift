@@ -30,7 +30,8 @@ enum WorkflowIdentity {
         var digits = Array((Hexadecimal.text(of: high) + Hexadecimal.text(of: low)).utf8)
         for place in [20, 16, 12, 8] { digits.insert(UInt8(ascii: "-"), at: place) }
         // An id maps to the partition with probability 1/`count`, so increment its last digits until it does.
-        var (tail, attempts) = (UInt16(truncatingIfNeeded: low), 0)
+        var tail = UInt16(truncatingIfNeeded: low)
+        var attempts = 0
         while OrchestraCore.partition(forKey: digits, count: count) != partition, attempts < 256 {
             tail &+= 1
             attempts += 1

@@ -17,7 +17,10 @@ public struct GatewayContext: Sendable {
     let services: UserServices
 
     init(name: String, nodeID: String, settings: [String: String], services: UserServices) {
-        (self.name, self.nodeID, self.settings, self.services) = (name, nodeID, settings, services)
+        self.name = name
+        self.nodeID = nodeID
+        self.settings = settings
+        self.services = services
         var logger = services.logger
         logger[metadataKey: "extension"] = "\(name)"
         self.logger = logger

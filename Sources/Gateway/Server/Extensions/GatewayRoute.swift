@@ -32,7 +32,10 @@ public struct GatewayRoute: Sendable {
         _ method: Method, _ path: String, _ endpoint: Endpoint,
         handler: @escaping @Sendable (Request, Routes.Context, GatewayContext) async throws -> Response
     ) {
-        (self.method, self.path, self.endpoint, self.handler) = (method, path, endpoint, handler)
+        self.method = method
+        self.path = path
+        self.endpoint = endpoint
+        self.handler = handler
     }
 
     /// Creates a route that reads and returns bodies of any content type.
@@ -70,7 +73,8 @@ public struct GatewayRoute: Sendable {
         handler: @escaping @Sendable (GatewayRequest) async throws -> Output
     ) -> GatewayRoute {
         var route = GatewayRoute(.get, path, summary: summary, scope: scope) { try .json(await handler($0)) }
-        (route.endpoint.answer, route.endpoint.contentType) = (JSONSchema.schema(of: Output.self), "application/json")
+        route.endpoint.answer = JSONSchema.schema(of: Output.self)
+        route.endpoint.contentType = "application/json"
         return route
     }
 
@@ -90,7 +94,8 @@ public struct GatewayRoute: Sendable {
             try request.head.requireJSONContentType()
             return try .json(await handler(MessageCoding.decode(Input.self, from: request.body[...]), request))
         }
-        (route.endpoint.answer, route.endpoint.contentType) = (JSONSchema.schema(of: Output.self), "application/json")
+        route.endpoint.answer = JSONSchema.schema(of: Output.self)
+        route.endpoint.contentType = "application/json"
         route.endpoint.body = JSONSchema.schema(of: Input.self)
         return route
     }
@@ -137,7 +142,10 @@ public struct GatewayRequest: Sendable {
     private let parameters: Parameters
 
     fileprivate init(_ request: Request, _ context: Routes.Context, body: [UInt8], user: GatewayUser) {
-        (self.user, self.body, head, parameters) = (user, body, request, context.parameters)
+        self.user = user
+        self.body = body
+        head = request
+        parameters = context.parameters
     }
 
     /// Returns a percent-decoded parameter of the path.
@@ -176,7 +184,9 @@ public struct GatewayResponse: Sendable {
     ///   - contentType: The media type of the body. The default is plain text.
     ///   - body: The body. The default is empty.
     public init(status: Int = 200, contentType: String = "text/plain; charset=utf-8", body: [UInt8] = []) {
-        (self.status, self.contentType, self.body) = (status, contentType, body)
+        self.status = status
+        self.contentType = contentType
+        self.body = body
     }
 
     /// Returns a response with a JSON body.

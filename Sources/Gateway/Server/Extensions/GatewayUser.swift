@@ -36,7 +36,9 @@ public struct GatewayUser: Sendable {
     }
 
     init(_ principal: Principal, _ services: UserServices, rateName: String?) {
-        (self.principal, self.services, self.rateName) = (principal, services, rateName)
+        self.principal = principal
+        self.services = services
+        self.rateName = rateName
     }
 
     /// The user's identity.
@@ -79,7 +81,8 @@ public struct GatewayUser: Sendable {
     public func startWorkflow(_ name: String, input: JSONValue, idempotencyKey: String? = nil) async throws -> String {
         let id = WorkflowIdentity.id(forKey: idempotencyKey ?? Hexadecimal.random(byteCount: 16), of: caller)
         return try await change("trigger", id, scopes: [.runWorkflows]) { key in
-            let (input, admission) = (Payload(input), services.admission)
+            let input = Payload(input)
+            let admission = services.admission
             try admission.check(name, input)
             try await admission.checkQuota(key, size: input.text.utf8.count, isSchedule: name == Schedule.name, calls)
             let start = StartWorkflow(name, try await calls.offload(input: input, of: name, id: key))

@@ -133,7 +133,8 @@ struct ServiceLease: Grain, Codable {
         Command(Claim.self) { lease, claim, turn in
             if lease.claim != claim {
                 guard lease.claim == nil || lease.expiresAt <= turn.now else { return nil }
-                (lease.claim, lease.term) = (claim, lease.term + 1)
+                lease.claim = claim
+                lease.term = lease.term + 1
             }
             lease.expiresAt = turn.now + duration
             return lease.term

@@ -17,7 +17,8 @@ struct WebhookReceipt: Grain, Codable {
         var body: [UInt8]
 
         init(_ response: GatewayResponse) {
-            (status, contentType) = (response.status, response.contentType)
+            status = response.status
+            contentType = response.contentType
             body = response.body.count <= StoredResponse.maximumSize ? response.body : []
         }
     }
@@ -49,7 +50,8 @@ struct WebhookReceipt: Grain, Codable {
             return .granted
         }
         Command(Finish.self) { receipt, finish, _ in
-            (receipt.response, receipt.reservedUntil) = (receipt.response ?? finish.response, nil)
+            receipt.response = receipt.response ?? finish.response
+            receipt.reservedUntil = nil
             return NoReply()
         }
         Reminder("expire") { _, turn in turn.deleteState() }

@@ -75,7 +75,8 @@ struct RequestBodies: Sendable {
         let announced = request.headers[.contentLength].flatMap { Int($0) } ?? 0
         guard announced <= limit else { throw tooLarge(announced, limit) }
         let holder = context.holder
-        var (body, largeBytes) = (ByteBuffer(), 0)
+        var body = ByteBuffer()
+        var largeBytes = 0
         defer {
             byteLimiter.release(body.readableBytes - largeBytes, for: holder)
             if largeBytes > 0 { largeByteLimiter.release(largeBytes, for: holder) }
@@ -199,7 +200,10 @@ struct RequestBodies: Sendable {
     /// Returns a lower bound for the size of a JSON text, and its approximate number of values. The size ignores white
     /// space outside strings, and counts each escape sequence as one byte.
     private static func measure(_ text: UnsafeRawBufferPointer) -> (size: Int, values: Int) {
-        var (size, values, index, isInString) = (0, 0, 0, false)
+        var size = 0
+        var values = 0
+        var index = 0
+        var isInString = false
         while index < text.count {
             let byte = text[index]
             if isInString, byte == UInt8(ascii: "\\") {

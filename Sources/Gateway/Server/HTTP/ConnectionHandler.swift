@@ -53,7 +53,9 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     private var closesWhenSent: CloseMode?
 
     init(maximumBodySize: Int, bodyTimeout: Duration, addresses: ConcurrencyLimiter) {
-        (self.maximumBodySize, self.bodyTimeout, self.addresses) = (maximumBodySize, bodyTimeout, addresses)
+        self.maximumBodySize = maximumBodySize
+        self.bodyTimeout = bodyTimeout
+        self.addresses = addresses
     }
 
     func channelActive(context: ChannelHandlerContext) {
@@ -98,7 +100,8 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
 
     private func resetBodyTimer() {
         bodyEnd?.cancel()
-        (bodyEnd, progress) = (nil, 0)
+        bodyEnd = nil
+        progress = 0
     }
 
     private var lateBody: Problem {

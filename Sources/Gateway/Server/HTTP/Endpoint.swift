@@ -71,9 +71,15 @@ struct Endpoint: Sendable {
         body: JSONValue? = nil, needsBody: Bool = true, status: HTTPResponse.Status = .ok, answer: JSONValue? = nil,
         contentType: String = "application/json"
     ) {
-        (self.name, self.summary, self.scope, self.parameters) = (name, summary, scope, parameters)
+        self.name = name
+        self.summary = summary
+        self.scope = scope
+        self.parameters = parameters
         alternativeScopes = alternatives
-        (self.body, self.needsBody, self.status) = (body, needsBody, status)
-        (self.answer, self.contentType) = (answer, contentType)
+        self.body = body
+        self.needsBody = needsBody
+        self.status = status
+        self.answer = answer
+        self.contentType = contentType
     }
 }

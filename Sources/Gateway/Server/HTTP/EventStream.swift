@@ -188,7 +188,9 @@ final class StreamSlot: Sendable {
                 "This gateway has \(streams.count) streams and responses in progress.",
                 nextStep: "Close some, or use another gateway.", retryAfter: 5)
         }
-        (self.streams, self.holder, self.count) = (streams, holder, count)
+        self.streams = streams
+        self.holder = holder
+        self.count = count
     }
 
     deinit { streams.release(count, for: holder) }

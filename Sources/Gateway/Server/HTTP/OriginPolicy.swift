@@ -19,7 +19,8 @@ package struct OriginPolicy: Sendable {
     ///   - names: The allowed host names. By default, only IP addresses and `localhost` are allowed.
     ///   - origins: The allowed origins. By default, only the port's own origin is allowed.
     package init(names: Set<String>? = [], origins: Set<String> = []) {
-        (self.names, self.origins) = (names, origins)
+        self.names = names
+        self.origins = origins
     }
 
     /// Creates the default policy for a listen address.

@@ -24,8 +24,12 @@ struct PortResponder: HTTPResponder {
         answer: @escaping Routes.Handler, browsers: OriginPolicy, keepsConnections: Bool, metrics: GatewayMetrics?,
         revealsInternalErrors: Bool, logger: Logger
     ) {
-        (self.answer, self.browsers, self.keepsConnections) = (answer, browsers, keepsConnections)
-        (self.metrics, self.revealsInternalErrors, self.logger) = (metrics, revealsInternalErrors, logger)
+        self.answer = answer
+        self.browsers = browsers
+        self.keepsConnections = keepsConnections
+        self.metrics = metrics
+        self.revealsInternalErrors = revealsInternalErrors
+        self.logger = logger
     }
 
     func respond(to request: Request, context: Context) async throws -> Response {

@@ -66,7 +66,10 @@ package struct Routes {
     /// - Parameters:
     ///   - access: The policy that authenticates and authorizes callers.
     ///   - audit: The log that records their requests, or `nil` for none.
-    init(access: Access, audit: AuditLog?) { (self.access, self.audit) = (access, audit) }
+    init(access: Access, audit: AuditLog?) {
+        self.access = access
+        self.audit = audit
+    }
 
     /// Adds a `GET` and `HEAD` endpoint.
     ///
@@ -170,7 +173,8 @@ private struct UnmatchedRouteMiddleware: RouterMiddleware {
         var problem = Problem(
             .methodNotAllowed, "methodNotAllowed", "\(request.method.rawValue) is not allowed for \(path).",
             nextStep: "Use \(allowed.joined(separator: " or ")).")
-        (problem.allow, problem.isUnmatchedRoute) = (allowed.joined(separator: ", "), true)
+        problem.allow = allowed.joined(separator: ", ")
+        problem.isUnmatchedRoute = true
         throw problem
     }
 

@@ -117,7 +117,8 @@ struct ChatEndpoint: Sendable {
             await abandon(run)
         }
         continuation.finish()
-        var (text, reasoning) = (AnswerText(), "")
+        var text = AnswerText()
+        var reasoning = ""
         for await event in events {
             _ = text.apply(event)
             if case .message(let message) = event { reasoning += message.reasoning }

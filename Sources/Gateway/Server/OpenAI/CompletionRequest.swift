@@ -162,7 +162,8 @@ struct CompletionRequest: Sendable {
     }
 
     private static func attachment(_ part: JSONValue) throws(Problem) -> Attachment {
-        let (file, type) = (part["file"] ?? part, part["type"]?.stringValue ?? part.kind)
+        let file = part["file"] ?? part
+        let type = part["type"]?.stringValue ?? part.kind
         let name = file["filename"]?.stringValue
         if let id = file["file_id"]?.stringValue { return Attachment(.blob(id), mediaType: "", name: name) }
         let image = part["image_url"].flatMap { $0["url"] ?? $0 }?.stringValue

@@ -14,7 +14,9 @@ struct ResponsesAPI: CompletionAPI {
     private var sequenceNumber = 0
 
     init(id: String, request: CompletionRequest, created: Timestamp) {
-        (self.id, self.request, self.created) = (id, request, created)
+        self.id = id
+        self.request = request
+        self.created = created
     }
 
     static func request(from body: JSONValue) throws(Problem) -> CompletionRequest {
@@ -27,7 +29,8 @@ struct ResponsesAPI: CompletionAPI {
         if let instructions = body["instructions"]?.stringValue, !instructions.isEmpty {
             request.messages.insert(ChatMessage(.user, instructions, name: instructionsAuthor), at: 0)
         }
-        (request.previousResponse, request.includesReasoning) = (body["previous_response_id"]?.stringValue, false)
+        request.previousResponse = body["previous_response_id"]?.stringValue
+        request.includesReasoning = false
         return request
     }
 

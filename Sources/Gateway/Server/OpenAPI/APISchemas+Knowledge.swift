@@ -8,9 +8,8 @@ extension APISchemas {
         func record(_ properties: [(String, JSONValue)]) -> JSONValue {
             object(properties, required: properties.map(\.0))
         }
-        let (boolean, values): (JSONValue, JSONValue) = (
-            ["type": "boolean"], ["type": ["object", "null"], "additionalProperties": text]
-        )
+        let boolean: JSONValue = ["type": "boolean"]
+        let values: JSONValue = ["type": ["object", "null"], "additionalProperties": text]
         let fact: JSONValue = ["type": "string", "minLength": 1, "maxLength": 2_000, "pattern": #"\S"#]
         var source = record([("conversationId", text), ("messageId", text), ("agent", text)])
         source.set("type", ["object", "null"])

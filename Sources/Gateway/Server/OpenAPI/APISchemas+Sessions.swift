@@ -3,9 +3,8 @@ import OrchestraCore
 extension APISchemas {
     /// The schemas of the endpoints for sessions, subscriptions and notifications.
     static var sessions: [(String, JSONValue)] {
-        let (boolean, integer): (JSONValue, JSONValue) = (
-            ["type": "boolean"], ["type": "integer", "minimum": 0, "maximum": .integer(1 << 50)]
-        )
+        let boolean: JSONValue = ["type": "boolean"]
+        let integer: JSONValue = ["type": "integer", "minimum": 0, "maximum": .integer(1 << 50)]
         func list(_ items: JSONValue) -> JSONValue { ["type": "array", "items": items] }
         func record(_ properties: [(String, JSONValue)], optional: [(String, JSONValue)] = []) -> JSONValue {
             object(properties + optional, required: properties.map(\.0))

@@ -27,7 +27,10 @@ final class SocketConnection: Sendable {
         unsentBytes: ConcurrencyLimiter
     ) {
         self.unsentBytes = unsentBytes
-        (self.socket, self.context, self.services, self.streamLimit) = (socket, context, services, streamLimit)
+        self.socket = socket
+        self.context = context
+        self.services = services
+        self.streamLimit = streamLimit
     }
 
     /// Serves the connection until it closes.
@@ -92,7 +95,8 @@ final class SocketConnection: Sendable {
                 .overloaded, "A connection can have at most \(SocketConnection.maximumStreams) streams.",
                 nextStep: "Stop a stream with unfollow.")
         }
-        let (slot, stop) = (try StreamSlot(streamLimit, context.holder, inputSize: 0), OneShot<Void>())
+        let slot = try StreamSlot(streamLimit, context.holder, inputSize: 0)
+        let stop = OneShot<Void>()
         try await send("result", id, [("data", result)])
         streams.withLock { $0[id] = stop }
         return {
@@ -145,9 +149,8 @@ final class SocketConnection: Sendable {
             ?? Problem(.internalServerError, "internalError", "The request failed because of an internal error.")
         if problem.isInternal, !services.access.isOpen {
             services.logger.debug("A WebSocket request failed", metadata: ["error": "\(problem.detail)"])
-            (problem.detail, problem.nextStep) = (
-                "The cluster cannot handle this request right now.", "Retry in a moment."
-            )
+            problem.detail = "The cluster cannot handle this request right now."
+            problem.nextStep = "Retry in a moment."
         }
         let message = problem.isInternal ? Secrets.shared.redacting(problem.detail) : problem.detail
         return ["code": .string(problem.code), "message": .string(message), "nextStep": .string(problem.nextStep)]

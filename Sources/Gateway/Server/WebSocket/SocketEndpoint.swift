@@ -56,7 +56,8 @@ extension Request {
                 "This endpoint accepts only WebSocket connections of version 13.",
                 nextStep: "Connect with a WebSocket client. A proxy must forward the Upgrade and Connection headers."
             ).response(path: uri.path)
-            (response.headers[.secWebSocketVersion], response.headers[.connection]) = ("13", "close")
+            response.headers[.secWebSocketVersion] = "13"
+            response.headers[.connection] = "close"
             return response
         }
         let socket = try await WebSocket.accept(

@@ -77,7 +77,9 @@ struct SocketRequest {
                 "The member \"\(unknown.prefix(100))\" is unknown.",
                 "A \(kind.rawValue) request can have: \(kind.members.joined(separator: ", ")).")
         }
-        (self.kind, body, self.user) = (kind, members, user)
+        self.kind = kind
+        body = members
+        self.user = user
     }
 
     func perform() async throws -> Outcome {
@@ -103,9 +105,8 @@ struct SocketRequest {
     }
 
     private func send() async throws -> JSONValue {
-        let (attachments, text) = (
-            try ConversationEndpoint.attachments(body["attachments"] ?? []), try body.text("text") ?? ""
-        )
+        let attachments = try ConversationEndpoint.attachments(body["attachments"] ?? [])
+        let text = try body.text("text") ?? ""
         guard !text.isEmpty || !attachments.isEmpty else {
             throw Problem.invalid("The message is empty.", "Add \"text\" or \"attachments\".")
         }
@@ -127,7 +128,8 @@ struct SocketRequest {
     // MARK: Streams
 
     private func followNotifications() async throws -> Outcome {
-        let (session, start) = (try session(), try position())
+        let session = try session()
+        let start = try position()
         // This read makes an invalid cursor fail the request instead of the stream.
         _ = try await session.notifications(after: start, limit: 1)
         return .stream([:]) { send in
@@ -149,7 +151,9 @@ struct SocketRequest {
     }
 
     private func followWorkflow() async throws -> Outcome {
-        let (id, start, calls) = (try user.key(toRead: required("workflowId")), try body.text("after"), user.calls)
+        let id = try user.key(toRead: required("workflowId"))
+        let start = try body.text("after")
+        let calls = user.calls
         _ = try await calls.status(of: id, timeout: .seconds(10))
         return .stream(["workflowId": .string(id)]) { send in
             var cursor = start
@@ -167,7 +171,8 @@ struct SocketRequest {
     }
 
     private func followConversation() async throws -> Outcome {
-        let (name, start) = (try required("conversationId"), try position())
+        let name = try required("conversationId")
+        let start = try position()
         let includesReasoning = try body.boolean("reasoning") ?? false
         let id =
             if let agent = try body.text("agent") {

@@ -125,7 +125,8 @@ extension ClusterStorage {
             if let broker {
                 group.addTask { try await services.run() }
                 let addresses = try await broker.ready()
-                (servers, url) = (servers ?? addresses["kafka"], url ?? addresses["registry"])
+                servers = servers ?? addresses["kafka"]
+                url = url ?? addresses["registry"]
             }
             var kafka = context.kafka
             kafka.bootstrapServers = servers ?? kafka.bootstrapServers

@@ -115,7 +115,8 @@ struct BatchWorkflows: AsyncParsableCommand {
     }
 
     func run() async throws {
-        let (client, filter) = (try await cluster.client(), try selection.filter())
+        let client = try await cluster.client()
+        let filter = try selection.filter()
         guard !dryRun else {
             let count = try await client.countWorkflows(matching: filter, tenant: selection.tenant)
             return Console.print("Matching workflows: \(count). Nothing was changed.")

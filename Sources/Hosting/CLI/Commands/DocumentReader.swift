@@ -30,7 +30,8 @@ final class DocumentReader {
         let inside = FileManager.default.currentDirectoryPath + "/"
         let standard = url.path.hasPrefix(inside) ? String(url.path.dropFirst(inside.count)) : url.lastPathComponent
         root = (name ?? standard).split(separator: "/").joined(separator: "/")
-        (isFolder, self.metadata) = (isDirectory.boolValue, metadata)
+        isFolder = isDirectory.boolValue
+        self.metadata = metadata
         if isFolder { list(path, as: root) } else { files = [(path, root)] }
         // An empty folder is more likely a mistake than a request to remove all its documents.
         guard !files.isEmpty else {

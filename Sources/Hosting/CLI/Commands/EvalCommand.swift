@@ -88,9 +88,13 @@ struct EvalCommand: ApplicationCommand {
         var evaluation = Evaluation(agent: agent)
         evaluation.cases = try selection.dataset.map { try EvaluationCase.parse(dataset: EvalCommand.read($0)) }
         evaluation.instructions = try instructions.map(EvalCommand.read)
-        (evaluation.model, evaluation.candidate, evaluation.scorers) = (model, candidate, scorer)
-        (evaluation.rubric, evaluation.judgeModel) = (judge, judgeModel)
-        (evaluation.budget, evaluation.concurrency) = (budget.map(Money.units), concurrency)
+        evaluation.model = model
+        evaluation.candidate = candidate
+        evaluation.scorers = scorer
+        evaluation.rubric = judge
+        evaluation.judgeModel = judgeModel
+        evaluation.budget = budget.map(Money.units)
+        evaluation.concurrency = concurrency
         try evaluation.checkNames(among: application.agents)
         let client = try await cluster.client().restricted(to: selection.tenant)
         evaluation.conversations = try await selection.conversations(of: agent, client)
@@ -131,7 +135,8 @@ struct EvalCommand: ApplicationCommand {
 
     private func follow(_ evaluation: WorkflowHandle<Evaluation>) async throws -> EvaluationReport {
         Console.printError("Started the workflow \(evaluation.id). It continues if you interrupt this command.")
-        var (bar, causes): (ProgressBar, Set<Substring>) = (ProgressBar(), [])
+        var bar: ProgressBar = ProgressBar()
+        var causes: Set<Substring> = []
         defer { bar.clear() }
         return try await retryingOutages {
             for try await status in evaluation.changes {

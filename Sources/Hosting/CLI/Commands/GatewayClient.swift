@@ -127,11 +127,15 @@ struct GatewayClient: Sendable {
                 return answer
             case .rejected(let error): throw error
             case .busy(let error, let wait):
-                (failure, retryDelay, notice) = (error, wait, "\(error.message) (retrying)")
+                failure = error
+                retryDelay = wait
+                notice = "\(error.message) (retrying)"
             case .unavailable(let error, let wasConnected):
                 waitsForGateway = waitsForGateway || wasConnected
                 guard waitsForGateway else { throw error }
-                (failure, retryDelay, notice) = (error, self.retryDelay, "The cluster is unreachable. Retrying.")
+                failure = error
+                retryDelay = self.retryDelay
+                notice = "The cluster is unreachable. Retrying."
             }
             if start == nil { progress(notice) }
             let begin = start ?? .now

@@ -227,7 +227,8 @@ struct KnowledgeCommand: AsyncParsableCommand {
 
     /// Shows an update's progress and its delays, and returns its result.
     private static func follow(_ update: WorkflowHandle<KnowledgeUpdate>) async throws -> KnowledgeUpdate.Report {
-        var (bar, reported): (ProgressBar, Set<String>) = (ProgressBar(), [])
+        var bar: ProgressBar = ProgressBar()
+        var reported: Set<String> = []
         defer { bar.clear() }
         Console.printError("Started the workflow \(update.id).")
         return try await retryingOutages {

@@ -183,7 +183,9 @@ struct ApplicationTemplate {
     }
 
     private var dockerfile: String {
-        var (option, copy, folder) = ("", "", ".build/checkouts/\(source.identity)")
+        var option = ""
+        var copy = ""
+        var folder = ".build/checkouts/\(source.identity)"
         // Package.swift refers to a clone by its absolute path, so the image needs the clone at the same path.
         if case .clone(let clone) = source {
             option = " --build-context orchestra=\(clone.shellQuoted)"

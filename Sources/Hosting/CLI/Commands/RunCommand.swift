@@ -112,9 +112,11 @@ struct RunCommand: AsyncParsableCommand {
         if let file {
             (name, bytes) = (file, try Self.read(file))
         } else if text == ["-"] {
-            (name, bytes) = ("Standard input", Self.readStandardInput())
+            name = "Standard input"
+            bytes = Self.readStandardInput()
         } else {
-            (name, bytes) = ("The text", Array(text.joined(separator: " ").utf8))
+            name = "The text"
+            bytes = Array(text.joined(separator: " ").utf8)
         }
         guard bytes.count <= GatewayClient.maximumInputSize else {
             throw OrchestraError(

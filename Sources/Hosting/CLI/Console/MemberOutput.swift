@@ -8,7 +8,8 @@ struct MemberOutput {
     /// The id of the answer whose text is on the current line.
     private var streaming: String?
     /// The answers whose text has been streamed without a gap, and those that have had a gap.
-    private var (shown, interrupted): (Set<String>, Set<String>) = ([], [])
+    private var shown: Set<String> = []
+    private var interrupted: Set<String> = []
 
     /// Returns the text to print before any other output for an event.
     mutating func text(for event: ConversationEvent) -> String? {
@@ -23,7 +24,8 @@ struct MemberOutput {
             return (exchange(&streaming, with: id) == nil ? "  [\(name)] " : "") + piece
         case .calling(let calls):
             let start = endLine(finishing: id) ?? ""
-            (_, _) = (shown.remove(id), interrupted.remove(id))
+            _ = shown.remove(id)
+            _ = interrupted.remove(id)
             return start + calls.map { "  [\(name)] \($0.name) \($0.arguments)\n" }.joined()
         case .message(let message) where message.role == .tool:
             return (endLine() ?? "") + "  [\(name)] → \(message.content.prefix(500))\n"

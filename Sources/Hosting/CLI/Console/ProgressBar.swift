@@ -8,7 +8,8 @@ struct ProgressBar {
     private var loggedTenths = 0
 
     mutating func show(_ completed: Int, of total: Int, _ unit: String) {
-        let (fraction, counts) = (min(Double(completed) / Double(max(total, 1)), 1), "\(completed) of \(total) \(unit)")
+        let fraction = min(Double(completed) / Double(max(total, 1)), 1)
+        let counts = "\(completed) of \(total) \(unit)"
         if isTerminal {
             let filled = Int(fraction * Double(ProgressBar.width))
             let bar = String(repeating: "█", count: filled) + String(repeating: "░", count: ProgressBar.width - filled)

@@ -10,7 +10,8 @@ enum BlobStoreCheck {
         let store = configuration.makeBlobStore()
         let own: String
         do throws(OrchestraError) {
-            let (key, bytes) = ("doctor-\(UUID().uuidString.lowercased())", Array("probe".utf8))
+            let key = "doctor-\(UUID().uuidString.lowercased())"
+            let bytes = Array("probe".utf8)
             try await store.write(bytes, to: key)
             let found = try await store.read(key)
             try await store.delete(key)

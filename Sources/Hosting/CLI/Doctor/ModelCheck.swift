@@ -44,12 +44,14 @@ enum ModelCheck {
                 })
         }
         report(await checkEmbeddings(configuration, application, catalog))
-        var (checked, references): (Set<String>, Set<String?>) = ([], [])
+        var checked: Set<String> = []
+        var references: Set<String?> = []
         for reference in catalog.names + application.agents.flatMap(\.modelReferences) + [nil] {
             guard references.insert(reference).inserted else { continue }
             var client: (any ChatCompletion)?
             do { if let reference { client = try catalog.client(for: reference) } } catch { continue }
-            let (model, id) = (client ?? catalog.defaultModel, client == nil ? reference : nil)
+            let model = client ?? catalog.defaultModel
+            let id = client == nil ? reference : nil
             let description = (id.map { "\($0) on the server of " } ?? "") + ModelCatalog.describe(model)
             let isNamed = reference.map(catalog.names.contains) ?? false
             guard !(model is ExtractiveSummaryModel), checked.insert(description).inserted || isNamed else { continue }

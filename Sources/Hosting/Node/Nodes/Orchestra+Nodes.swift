@@ -47,7 +47,9 @@ extension Orchestra {
     public func standalone(_ settings: [String: String] = [:]) throws -> Node {
         // Reserve the ports first, because the other nodes need these addresses before the servers start.
         let ports = try (0..<3).map { _ in try PortReservation.reserveFree(host: "127.0.0.1") }
-        let (kafka, registry, silo) = ("\(ports[0].address)", "\(ports[1].address)", "\(ports[2].address)")
+        let kafka = "\(ports[0].address)"
+        let registry = "\(ports[1].address)"
+        let silo = "\(ports[2].address)"
         let inner = [
             "broker.listen": kafka, "registry.listen": registry, "silo.listen": silo, "cluster.seeds": silo,
             "cluster.listen": "127.0.0.1:0", "admin.listen": "127.0.0.1:0",

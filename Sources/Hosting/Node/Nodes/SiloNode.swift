@@ -140,7 +140,9 @@ extension TenantQuotas {
         self.init()
         let storage = configuration.optional(ConfigurationKeys.tenantBytes) ?? PerTenant()
         let counts = configuration.optional(ConfigurationKeys.tenantSchedules) ?? PerTenant()
-        (bytes, bytesByTenant) = (storage.standard, storage.byName)
-        (schedules, schedulesByTenant) = (counts.standard, counts.byName)
+        bytes = storage.standard
+        bytesByTenant = storage.byName
+        schedules = counts.standard
+        schedulesByTenant = counts.byName
     }
 }

@@ -95,9 +95,8 @@ extension Node {
                 promptFolder: context.configuration.optional(ConfigurationKeys.agentPrompts),
                 logger: context.logger("kernel"))
             kernel.catalog = models
-            (kernel.embeddingModel, kernel.embeddingReference) = (
-                embeddingModel, context.configuration.optional(ConfigurationKeys.agentEmbeddingModel)
-            )
+            kernel.embeddingModel = embeddingModel
+            kernel.embeddingReference = context.configuration.optional(ConfigurationKeys.agentEmbeddingModel)
             kernel.use(application.vectorStore)
             return kernel
         } catch {

@@ -18,7 +18,8 @@ package struct NodeTracer: Tracer {
         _ operationName: String, context: @autoclosure () -> ServiceContext, ofKind kind: SpanKind,
         at instant: @autoclosure () -> Instant, function: String, file fileID: String, line: UInt
     ) -> NodeSpan {
-        var (context, random) = (context(), SystemRandomNumberGenerator())
+        var context = context()
+        var random = SystemRandomNumberGenerator()
         let parent = context.traceParent
         let own = parent?.child(using: &random) ?? TraceParent(isSampled: true, using: &random)
         context.traceParent = own
@@ -59,7 +60,9 @@ final class NodeSpan: Tracing.Span {
     private let sink: SpanSink
 
     init(context: ServiceContext, isRecording: Bool, _ span: FinishedSpan, _ sink: @escaping SpanSink) {
-        (self.context, self.isRecording, self.sink) = (context, isRecording, sink)
+        self.context = context
+        self.isRecording = isRecording
+        self.sink = sink
         state = Mutex(State(span: span))
     }
 

@@ -34,7 +34,8 @@ package final class SpanExporter: Service {
             ("service.version", .string(orchestraVersion)),
         ])
         resource = ["attributes": attributes]
-        (http, logger) = (HTTPClient(), context.logger("traces"))
+        http = HTTPClient()
+        logger = context.logger("traces")
     }
 
     /// Queues a span for export, or drops it if the queue is full.

@@ -29,7 +29,9 @@ package struct StoredError: Codable, Sendable, Hashable {
     var causeCode: String?
 
     package init(code: String, message: String, causeCode: String? = nil) {
-        (self.code, self.message, self.causeCode) = (code, message, causeCode)
+        self.code = code
+        self.message = message
+        self.causeCode = causeCode
     }
 
     package init(_ error: OrchestraError) {

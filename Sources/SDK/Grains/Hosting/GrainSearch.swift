@@ -43,7 +43,9 @@ package struct GrainSearch: Sendable, Equatable, Codable {
     package var query: String?
 
     package init(_ type: GrainType, query: String?, limit: Int) {
-        (self.type, self.query, self.limit) = (type.name, query, limit)
+        self.type = type.name
+        self.query = query
+        self.limit = limit
     }
 
     /// Returns whether `left` comes before `right` in the results.

@@ -102,7 +102,8 @@ package struct ListStore: Sendable {
         _ list: ListID, from first: Int, limit: Int, maximumBytes: Int = ListStore.maximumReadBytes
     ) -> [Bytes] {
         guard let pages = pages[list] else { return [] }
-        var (found, size): ([Bytes], Int) = ([], 0)
+        var found: [Bytes] = []
+        var size: Int = 0
         for page in pages[ListStore.index(in: pages, holding: first)...] {
             for element in page.elements.dropFirst(max(first - page.first, 0)) {
                 size += element.count + 1
@@ -122,7 +123,8 @@ package struct ListStore: Sendable {
 
     /// Uses binary search to find the first page that ends after the given element.
     private static func index(in pages: [Page], holding element: Int) -> Int {
-        var (low, high) = (0, pages.count)
+        var low = 0
+        var high = pages.count
         while low < high {
             let middle = (low + high) / 2
             if pages[middle].end <= element { low = middle + 1 } else { high = middle }

@@ -24,7 +24,10 @@ public struct Approval: Codable, Sendable, Hashable {
     ///   - edited: The edited content. The default leaves the content unchanged.
     ///   - decidedBy: The approver's name. The cluster replaces it with the name of an authenticated approver.
     public init(isApproved: Bool, note: String? = nil, edited: String? = nil, decidedBy: String? = nil) {
-        (self.isApproved, self.note, self.edited, self.decidedBy) = (isApproved, note, edited, decidedBy)
+        self.isApproved = isApproved
+        self.note = note
+        self.edited = edited
+        self.decidedBy = decidedBy
     }
 
     static func timeout(isApproved: Bool) -> Approval {

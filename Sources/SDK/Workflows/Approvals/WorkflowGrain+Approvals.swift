@@ -92,7 +92,8 @@ extension WorkflowGrain {
             let linked = try await turn.workflows.observer?.linkedUsers(of: identity().requesters, &turn) ?? []
             try check(caller, mayDecide: request, waiting, with: decide, linkedUsers: linked)
         }
-        (decision.decidedBy, decision.timedOut) = (caller.isRestricted ? caller.user : decision.decidedBy, nil)
+        decision.decidedBy = caller.isRestricted ? caller.user : decision.decidedBy
+        decision.timedOut = nil
         if decision.note != nil || decision.edited != nil { try recordInput(from: caller) }
         try await completeStep(decide.step, ofKind: [.approval], .success(try Payload(decision)), &turn)
         let details = [
@@ -101,7 +102,8 @@ extension WorkflowGrain {
         ]
         audit("decide", by: caller, details, turn)
         // The reply is stored, and its sender already has these texts.
-        (decision.note, decision.edited) = (nil, nil)
+        decision.note = nil
+        decision.edited = nil
         return decision
     }
 
@@ -109,7 +111,8 @@ extension WorkflowGrain {
         _ caller: Caller, mayDecide request: StepRequest, _ waiting: PendingStep, with decide: SubmitApproval,
         linkedUsers: Set<String>
     ) throws(OrchestraError) {
-        let (requester, rule) = (try identity(), request.approval?.rule ?? .requesterMayReject)
+        let requester = try identity()
+        let rule = request.approval?.rule ?? .requesterMayReject
         if rule == .requesterOnly, requester.isRestricted {
             guard caller.ownerID != requester.ownerID else { return }
             throw OrchestraError(.forbidden, "Only the user who requested this action can confirm it.")

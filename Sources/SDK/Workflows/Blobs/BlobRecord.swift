@@ -111,7 +111,8 @@ package struct BlobRecord: Grain, Codable {
             expiresAt = turn.now + BlobRecord.catchUpTime
             return try turn.schedule("expire", at: turn.now + BlobRecord.catchUpTime)
         }
-        (contents, expiresAt) = (nil, nil)
+        contents = nil
+        expiresAt = nil
         garbage.append(expired.objectKey)
         try BlobUsage.add(-max(expired.info.size, BlobUsage.minimumSize), &turn)
         try turn.schedule("delete", at: turn.now + .seconds(1))

@@ -23,7 +23,8 @@ package enum BlobID {
     package static func all(in bytes: some ContiguousBytes) -> [String] {
         bytes.withUnsafeBytes { text in
             guard let base = text.baseAddress else { return [] }
-            var (ids, position): (Set<String>, Int) = ([], prefix.count - 1)
+            var ids: Set<String> = []
+            var position: Int = prefix.count - 1
             // Search for the underscore, which is rare in most text.
             while position + 65 <= text.count,
                 let found = memchr(base + position, Int32(UInt8(ascii: "_")), text.count - 64 - position)
@@ -66,7 +67,8 @@ package struct BlobReference: Sendable, Hashable {
             members.allSatisfy({ ["$blob", "bytes", "mentions"].contains($0.name) }),
             let id = members[0].value.stringValue, BlobID.isValid(id)
         else { return nil }
-        (self.id, size) = (id, members.dropFirst().first?.value.integerValue ?? 0)
+        self.id = id
+        size = members.dropFirst().first?.value.integerValue ?? 0
     }
 
     /// Returns the reference to a blob. It lists the blobs that the contents mention, so that those are retained too.

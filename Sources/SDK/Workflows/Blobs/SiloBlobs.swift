@@ -20,7 +20,8 @@ package final class SiloBlobs: Sendable {
         of: (objectKey: String, record: String).self, bufferingPolicy: .bufferingOldest(10_000))
 
     package init(gracePeriod: Duration = .days(1), quota: @escaping @Sendable (String) -> Int = { _ in .max }) {
-        (self.gracePeriod, self.quota) = (gracePeriod, quota)
+        self.gracePeriod = gracePeriod
+        self.quota = quota
     }
 
     /// Provides the client, which exists only after the silo does. Until then, values stay in records.

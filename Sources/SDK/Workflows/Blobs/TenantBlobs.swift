@@ -30,7 +30,8 @@ package struct TenantBlobs: Sendable {
         let info = BlobInfo(
             size: contents.count, mediaType: mediaType.truncated(toBytes: 200), name: name?.truncated(toBytes: 500))
         let id = BlobID.of(contents, salt: "\(salt)\n\(info.mediaType)\n\(info.name ?? "")")
-        let (store, known) = (try store(), try await describe(id))
+        let store = try store()
+        let known = try await describe(id)
         var stored = known.contents
         if stored == nil, tenant != .none {
             _ = try await call { () throws(OrchestraError) in

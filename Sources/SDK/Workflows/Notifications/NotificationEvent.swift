@@ -53,8 +53,10 @@ public struct NotificationEvent: Codable, Sendable, Hashable {
     }
 
     package init(_ topic: BuiltInTopic, title: String, data: JSONValue, to audience: NotificationAudience) {
-        (self.topic, self.title) = (topic.rawValue, title.truncated(toBytes: NotificationEvent.maximumTitleSize))
-        (encodedData, self.audience) = (data.jsonText, audience)
+        self.topic = topic.rawValue
+        self.title = title.truncated(toBytes: NotificationEvent.maximumTitleSize)
+        encodedData = data.jsonText
+        self.audience = audience
     }
 
     /// Creates a notification with a topic of the application.
@@ -69,9 +71,9 @@ public struct NotificationEvent: Codable, Sendable, Hashable {
                 nextStep: "Use 1 to 100 of the characters A-Z a-z 0-9 . _ -. "
                     + "The prefixes approval., workflow., budget. and deletion. are reserved.")
         }
-        (self.topic, self.title, self.audience) = (
-            topic, title.truncated(toBytes: NotificationEvent.maximumTitleSize), audience
-        )
+        self.topic = topic
+        self.title = title.truncated(toBytes: NotificationEvent.maximumTitleSize)
+        self.audience = audience
         encodedData = try Payload.json(data).text
         let size = (audience.users + audience.groups).reduce(encodedData.utf8.count) { $0 + $1.utf8.count + 3 }
         guard size <= NotificationEvent.maximumDataSize else {
@@ -99,7 +101,9 @@ public struct NotificationEvent: Codable, Sendable, Hashable {
 
     /// Removes the title and the data.
     package mutating func redact() {
-        (title, encodedData, audience.owner) = (NotificationEvent.deletedTitle, "{}", nil)
+        title = NotificationEvent.deletedTitle
+        encodedData = "{}"
+        audience.owner = nil
     }
 
     package static func isValid(topic: String) -> Bool {

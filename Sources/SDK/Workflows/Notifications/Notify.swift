@@ -33,7 +33,8 @@ extension Turn {
     package mutating func publish(_ notification: NotificationEvent) throws {
         var notification = notification
         let position = "\(now.millisecondsSinceEpoch).\(sequence).\(inputIndex).\(outputs.outgoing.count)"
-        (notification.id, notification.timestamp) = ("ntf_" + shortDigest(of: grain.description, position), now)
+        notification.id = "ntf_" + shortDigest(of: grain.description, position)
+        notification.timestamp = now
         if notification.audience.isOwnedByPublisher { notification.audience.owner = identity.ownerID }
         // Deliveries belong to the subscribers, so they must not inherit the publisher's identity.
         let publisher = exchange(&identity, with: .anonymous)

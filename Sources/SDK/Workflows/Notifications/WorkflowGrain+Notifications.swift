@@ -114,7 +114,8 @@ extension WorkflowGrain {
             topic = .approvalWithdrawn
             // Channels need this notification to remove the request, so it must have nothing that the deletion erases.
             if state.deletedAt != nil {
-                (title, details) = (NotificationEvent.deletedTitle, details + [("isDeleted", true)])
+                title = NotificationEvent.deletedTitle
+                details = details + [("isDeleted", true)]
             }
         }
         // In a shared conversation, a confirmation is for the sender of the message, who may not be the owner.

@@ -141,7 +141,10 @@ package struct StepRequest: Codable, Sendable, Hashable {
     package var at: Int64 = 0
 
     init(_ name: String, _ kind: StepKind, _ target: String = "", input: String? = nil, timeout: Duration? = nil) {
-        (self.name, self.kind, self.target, self.input) = (name, kind, target, input)
+        self.name = name
+        self.kind = kind
+        self.target = target
+        self.input = input
         self.timeout = timeout?.wholeMilliseconds
     }
 
@@ -233,7 +236,9 @@ package struct StepCompletion: Codable, Sendable {
     var carriesApproval: Bool?
 
     init(_ step: String, at now: Timestamp, _ result: Result<Payload, OrchestraError>, work: Work? = nil) {
-        (self.step, at, self.work) = (step, now.millisecondsSinceEpoch, work)
+        self.step = step
+        at = now.millisecondsSinceEpoch
+        self.work = work
         switch result {
         case .success(let value): outcome = .success(value)
         case .failure(let error):

@@ -108,7 +108,8 @@ final class RunMailbox: Sendable {
     /// it.
     func markLate(hasThread: Bool) {
         state.withLock { state in
-            (state.isLate, state.hasThread) = (state.isScheduled, hasThread)
+            state.isLate = state.isScheduled
+            state.hasThread = hasThread
             return state.waiter.take()
         }?.resume()
     }
@@ -143,7 +144,8 @@ final class RunMailbox: Sendable {
     func nextEvent(after lastStep: String) -> HistoryEvent? {
         state.withLock { state in
             guard let next = state.events.popFirst() else { return nil }
-            (state.lastEventAt, state.lastStep) = (.now, lastStep)
+            state.lastEventAt = .now
+            state.lastStep = lastStep
             return next
         }
     }
@@ -157,7 +159,10 @@ final class RunMailbox: Sendable {
     }
 
     func setTransferring(_ isTransferring: Bool) {
-        state.withLock { ($0.isTransferring, $0.lastEventAt) = (isTransferring, .now) }
+        state.withLock {
+            $0.isTransferring = isTransferring
+            $0.lastEventAt = .now
+        }
     }
 
     func updateMetadata(_ change: (inout RunMetadata) -> Void) { state.withLock { change(&$0.metadata) } }
@@ -166,7 +171,12 @@ final class RunMailbox: Sendable {
 
     /// Discards all events and steps.
     func stop(in runState: RunState) {
-        state.withLock { ($0.runState, $0.events, $0.commands, $0.cancelled) = (runState, [], [], []) }
+        state.withLock {
+            $0.runState = runState
+            $0.events = []
+            $0.commands = []
+            $0.cancelled = []
+        }
     }
 
     /// Marks the run as idle and wakes the waiting turn, unless there is more to do.
@@ -186,7 +196,9 @@ final class RunMailbox: Sendable {
             {
                 return interruption
             }
-            (state.isScheduled, state.isLate, waiter) = (false, false, state.waiter.take())
+            state.isScheduled = false
+            state.isLate = false
+            waiter = state.waiter.take()
             return nil
         }
     }

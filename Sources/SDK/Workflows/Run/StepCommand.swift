@@ -16,7 +16,9 @@ struct StepCommand: Sendable {
     var isCancelled = false
 
     init(_ request: StepRequest, isSame: (@Sendable (String) -> Bool)? = nil, act: Action? = nil) {
-        (self.request, self.isSame, self.act) = (request, isSame, act)
+        self.request = request
+        self.isSame = isSame
+        self.act = act
     }
 
     /// Creates a step whose input is the canonical JSON of a value.

@@ -14,7 +14,9 @@ package struct AwaitsTask: GrainQuery {
     package var waits: Bool?
 
     package init(task: String, attempts: Int32, waits: Bool? = nil) {
-        (self.task, self.attempts, self.waits) = (task, attempts, waits)
+        self.task = task
+        self.attempts = attempts
+        self.waits = waits
     }
 }
 
@@ -37,7 +39,10 @@ package struct ClaimTask: GrainCommand {
     var needsInput: Bool
 
     package init(task: String, attempts: Int32, lease: String, needsInput: Bool) {
-        (self.task, self.attempts, self.lease, self.needsInput) = (task, attempts, lease, needsInput)
+        self.task = task
+        self.attempts = attempts
+        self.lease = lease
+        self.needsInput = needsInput
     }
 }
 
@@ -48,7 +53,10 @@ package struct GetCrashCount: GrainQuery {
     var task: String
     var attempts: Int32
 
-    package init(task: String, attempts: Int32) { (self.task, self.attempts) = (task, attempts) }
+    package init(task: String, attempts: Int32) {
+        self.task = task
+        self.attempts = attempts
+    }
 }
 
 /// The command that resets the crash count of a task that has proved harmless.
@@ -58,7 +66,10 @@ package struct ClearCrashes: GrainCommand {
     var task: String
     var attempts: Int32
 
-    package init(task: String, attempts: Int32) { (self.task, self.attempts) = (task, attempts) }
+    package init(task: String, attempts: Int32) {
+        self.task = task
+        self.attempts = attempts
+    }
 }
 
 /// The command with which a running activity stores a progress message or a checkpoint.

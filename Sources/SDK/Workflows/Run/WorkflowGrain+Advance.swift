@@ -44,14 +44,17 @@ extension WorkflowGrain {
         }
         if state.execution.suspension != nil {
             guard isCheck else { return try scheduleCheck(&turn) }
-            (state.execution.suspension, isRetryingSuspension) = (nil, true)
+            state.execution.suspension = nil
+            isRetryingSuspension = true
         }
         if try suspendIfOverQuota(&turn) { return }
         guard let run = try await currentRun(delivering: events, &turn) else { return try scheduleCheck(&turn) }
         for _ in 0..<WorkflowGrain.roundsPerTurn {
             let progress = await run.settle(limit: WorkflowGrain.stepsPerTurn, bytes: WorkflowGrain.bytesPerTurn)
             apply(progress.metadata, &turn)
-            var (results, size, hasMore): ([HistoryEvent], Int, Bool) = ([], 0, progress.hasMore)
+            var results: [HistoryEvent] = []
+            var size: Int = 0
+            var hasMore: Bool = progress.hasMore
             for (index, command) in progress.commands.enumerated() {
                 guard !isFull(turn, with: size) else {
                     run.mailbox.putBack(progress.commands[index...])
@@ -82,7 +85,9 @@ extension WorkflowGrain {
             case .waiting, .ended:
                 isRetryingSuspension = false
                 if !hasMore { state.execution.settledEvents = state.execution.eventCount + 1 }
-                (state.execution.checks, state.execution.longRuns, run.isKnownToTakeLong) = (0, 0, false)
+                state.execution.checks = 0
+                state.execution.longRuns = 0
+                run.isKnownToTakeLong = false
                 if results.isEmpty, !hasMore {
                     state.execution.checkAt = nil
                     guard let signal = try nextUnreadSignal(turn) else { return try scheduleCheck(&turn) }
@@ -179,13 +184,17 @@ extension WorkflowGrain {
     }
 
     /// Drops the cached run. The next turn that needs the function replays it.
-    mutating func evictRun() { (live, history) = (nil, []) }
+    mutating func evictRun() {
+        live = nil
+        history = []
+    }
 
     /// Reads as much of the journal as fits into one turn.
     ///
     /// - Returns: Whether the whole journal has been read.
     private mutating func readHistory(from first: Int, _ turn: Turn) throws -> Bool {
-        var (bytes, entries) = (0, 0)
+        var bytes = 0
+        var entries = 0
         while bytes < WorkflowGrain.historyPerTurn.bytes, entries < WorkflowGrain.historyPerTurn.entries {
             let (page, _, count) = turn.readElements(
                 ofList: DurableList.journal.name, from: first + history.count, limit: WorkflowGrain.historyPerTurn.page)
@@ -200,7 +209,8 @@ extension WorkflowGrain {
 
     /// Returns the journal from an index to its end.
     func journal(from first: Int, _ turn: Turn) async throws -> [JournalEntry] {
-        var (entries, next): ([JournalEntry], Int?) = ([], first)
+        var entries: [JournalEntry] = []
+        var next: Int? = first
         while let first = next {
             let page = try await turn.elements(of: .journal, from: first, limit: 1_000)
             entries += page.elements
@@ -220,7 +230,8 @@ extension WorkflowGrain {
         switch result {
         case .failure(let error): try finish(.failed(error), &turn)
         case .success(let output):
-            let (size, limit) = (output.text.utf8.count, outputLimit(turn))
+            let size = output.text.utf8.count
+            let limit = outputLimit(turn)
             guard size > limit else { return try finish(.completed(output), &turn) }
             let error = OrchestraError(
                 .tooLarge, "The workflow's output has \(size) bytes, and the limit is \(limit).",

@@ -101,7 +101,8 @@ extension WorkflowGrain {
         let earlier = state
         self = WorkflowGrain()
         state.execution.stepCount = earlier.execution.stepCount
-        (state.acceptedAt, state.deletedAt) = (earlier.acceptedAt, turn.now)
+        state.acceptedAt = earlier.acceptedAt
+        state.deletedAt = turn.now
     }
 
     /// Tells the next children and dependent grains about the deletion.
@@ -198,7 +199,8 @@ extension WorkflowGrain {
         if let retention = turn.workflows.idleRetention[state.workflow] {
             try turn.schedule(WorkflowGrain.idleReminder, at: turn.now + retention)
         }
-        let (list, kept) = (WorkflowGrain.children, WorkflowGrain.rememberedChildren)
+        let list = WorkflowGrain.children
+        let kept = WorkflowGrain.rememberedChildren
         let count = turn.count(of: list)
         guard count >= 2 * kept else { return }
         let latest = turn.allElements(ofList: list.name, from: count - kept)

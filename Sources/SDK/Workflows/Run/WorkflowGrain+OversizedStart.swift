@@ -32,7 +32,9 @@ extension WorkflowGrain {
         }
         // An empty input is not valid JSON, so a fork cannot run with it by mistake. A start time in the future keeps
         // the function from running.
-        (emptied.input, emptied.inputIsJSON, emptied.startAt) = ("", true, turn.now.advanced(by: .seconds(1)))
+        emptied.input = ""
+        emptied.inputIsJSON = true
+        emptied.startAt = turn.now.advanced(by: .seconds(1))
         try await start(emptied, &turn)
         state.startedAt = turn.now
         state.execution.checkAt = nil

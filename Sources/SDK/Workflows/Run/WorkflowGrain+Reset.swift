@@ -29,11 +29,19 @@ extension WorkflowGrain {
         let signals = WorkflowGrain.receivedSignals(in: entries, except: Set(known.map(\.step)))
         try abandonSteps("The parent workflow was reset.", &turn)
         try releasePermit(&turn)
-        (state.queryValues, isRetryingSuspension) = ([:], false)
-        if state.status != .running { (function.parent, state.finishedAt, state.output) = (nil, nil, nil) }
+        state.queryValues = [:]
+        isRetryingSuspension = false
+        if state.status != .running {
+            function.parent = nil
+            state.finishedAt = nil
+            state.output = nil
+        }
         turn.cancelReminder(WorkflowGrain.retentionReminder)
         if state.status == .running { traceEnd(turn) }
-        (state.status, state.error, state.errorCode, state.startedAt) = (.running, nil, nil, turn.now)
+        state.status = .running
+        state.error = nil
+        state.errorCode = nil
+        state.startedAt = turn.now
         evictRun()
         state.traceParent = nil
         // The start entry is reused with its seed, so that the function generates the same random numbers for the
@@ -74,8 +82,10 @@ extension WorkflowGrain {
         try didContinueAsNew(&turn)
         try releasePermit(&turn)
         traceEnd(turn)
-        (state.startedAt, state.traceParent) = (turn.now, nil)
-        (state.earlierApprovals, state.pastDecisions) = (state.approvals, nil)
+        state.startedAt = turn.now
+        state.traceParent = nil
+        state.earlierApprovals = state.approvals
+        state.pastDecisions = nil
         evictRun()
         state.execution = ExecutionState(
             stepCount: function.stepCount, customStatus: function.customStatus, parent: function.parent,
@@ -197,7 +207,9 @@ extension WorkflowGrain {
                 nextStep: "Reset the workflow to the approval step.")
             return StepCompletion(request.name, at: turn.now, .failure(error))
         }
-        (result.at, result.fingerprint, result.isInherited) = (turn.now.millisecondsSinceEpoch, nil, true)
+        result.at = turn.now.millisecondsSinceEpoch
+        result.fingerprint = nil
+        result.isInherited = true
         return result
     }
 }

@@ -56,7 +56,8 @@ extension WorkflowGrain {
     /// - Throws: ``OrchestraError`` with `tooLarge` if the signal does not fit into the journal.
     func prepared(_ original: DeliverSignal, _ turn: Turn) throws(OrchestraError) -> DeliverSignal {
         var signal = original
-        (signal.caller, signal.ifBusy) = (turn.identity.inherited.recorded, nil)
+        signal.caller = turn.identity.inherited.recorded
+        signal.ifBusy = nil
         // The receiving step later journals the signal together with the step's name. The size is checked now, with a
         // reserve, because the sender would not learn of a later failure.
         let limit = turn.environment.limits.maximumRecordSize - WorkflowGrain.reservedSize
@@ -94,7 +95,8 @@ extension WorkflowGrain {
     /// Returns the pending steps whose signals arrived while the function was behind. These steps must not time out.
     func signalledSteps(_ turn: Turn, limit: Int = .max) throws -> [(step: PendingStep, signal: UnreadSignal)] {
         guard !state.execution.unreadSignals.isEmpty else { return [] }
-        var (matches, signals): ([(PendingStep, UnreadSignal)], _) = ([], state.execution.unreadSignals)
+        var matches: [(PendingStep, UnreadSignal)] = []
+        var signals: _ = state.execution.unreadSignals
         for step in pendingSteps where step.kind == .signal {
             guard !signals.isEmpty, matches.count < limit else { break }
             let name = try stepRequest(of: step, turn)?.target

@@ -15,7 +15,8 @@ extension WorkflowGrain {
     /// - Returns: The step's result, if it is known immediately.
     mutating func beginStep(_ command: StepCommand, _ turn: inout Turn) throws -> StepCompletion? {
         var request = command.request
-        (request.number, request.at) = (Int(state.execution.stepCount), turn.now.millisecondsSinceEpoch)
+        request.number = Int(state.execution.stepCount)
+        request.at = turn.now.millisecondsSinceEpoch
         state.execution.stepCount += 1
         let entry: Int
         do {
@@ -100,7 +101,8 @@ extension WorkflowGrain {
         switch end.outcome {
         case .success(let output): result = .success(output)
         case .failure(let stored):
-            let (error, isAgent) = (stored.error, try stepRequest(of: step, turn)?.kind == .agent)
+            let error = stored.error
+            let isAgent = try stepRequest(of: step, turn)?.kind == .agent
             let cause = isAgent ? error.causeCode ?? error.code : error.code
             result = .failure(
                 OrchestraError(isAgent ? .agentFailed : .childWorkflowFailed, error.message, causeCode: cause.rawValue))

@@ -70,7 +70,9 @@ extension WorkflowGrain {
         // Thousands of steps can wait for the same model, and all their errors must fit into the state.
         let room = min(1_000, turn.environment.limits.maximumStateSize / 8 / pendingSteps.count)
         updateStep(step.number) { step in
-            (step.attempts, step.failures, step.retryAt) = (result.attempts, failures, retryAt)
+            step.attempts = result.attempts
+            step.failures = failures
+            step.retryAt = retryAt
             if isCrash {
                 let time = max(result.finishedAt.duration(since: result.startedAt).wholeMilliseconds, 0)
                 step.crashMilliseconds = step.crashes == 0 ? time : min(step.crashMilliseconds, time)
@@ -101,7 +103,8 @@ extension WorkflowGrain {
         updateStep(step.number) { step in
             // An activity that makes progress between crashes is not a poison task.
             if let checkpoint = report.checkpoint, checkpoint != step.checkpoint { step.crashes = 0 }
-            (step.progress, step.checkpoint) = (report.message ?? step.progress, report.checkpoint ?? step.checkpoint)
+            step.progress = report.message ?? step.progress
+            step.checkpoint = report.checkpoint ?? step.checkpoint
         }
         let size = pendingSteps.reduce(0) { $0 + ($1.checkpoint?.utf8.count ?? 0) + ($1.progress?.utf8.count ?? 0) }
         guard size <= WorkflowGrain.maximumProgressBytes else {
@@ -121,7 +124,8 @@ extension WorkflowGrain {
     /// Returns the number of the step that a task is for, or `nil` if the task belongs to another workflow or run.
     func step(ofTask id: String, _ key: String) -> Int? {
         guard let slash = id.utf8.lastIndex(of: UInt8(ascii: "/")), id[..<slash] == key else { return nil }
-        let (rest, suffix) = (id[id.utf8.index(after: slash)...], runSuffix)
+        let rest = id[id.utf8.index(after: slash)...]
+        let suffix = runSuffix
         return rest.hasSuffix(suffix) ? Int(rest.dropLast(suffix.count)) : nil
     }
 

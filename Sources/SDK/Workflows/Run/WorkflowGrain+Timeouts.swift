@@ -61,7 +61,10 @@ extension WorkflowGrain {
             } else {
                 // The remaining retries are still due in the next turn.
                 guard !isFull(turn, with: 0) else { break }
-                updateStep(step.number) { ($0.retryAt, $0.lease) = (nil, nil) }
+                updateStep(step.number) {
+                    $0.retryAt = nil
+                    $0.lease = nil
+                }
                 if let request = try stepRequest(of: step, turn) { try scheduleTask(request, step, &turn) }
             }
         }
@@ -83,7 +86,8 @@ extension WorkflowGrain {
             case .escalate(_, let timeout, _):
                 updateStep(step.number) { step in
                     step.escalations += 1
-                    (step.dueAt, step.isExtended) = (turn.now.advanced(by: timeout), false)
+                    step.dueAt = turn.now.advanced(by: timeout)
+                    step.isExtended = false
                 }
                 if let escalated = pendingStep(Int(step.number)) { try notify(.opened, of: escalated, &turn) }
                 return nil
@@ -120,7 +124,10 @@ extension WorkflowGrain {
         guard !isFull(turn, with: 0) else { return true }
         guard let request = try stepRequest(of: step, turn) else { return false }
         let timeout = min(request.currentTimeout(of: step), .hours(1))
-        updateStep(step.number) { ($0.dueAt, $0.isExtended) = (turn.now.advanced(by: timeout), true) }
+        updateStep(step.number) {
+            $0.dueAt = turn.now.advanced(by: timeout)
+            $0.isExtended = true
+        }
         return true
     }
 

@@ -69,7 +69,10 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
         _ body: @escaping WorkflowFunction.Body, environment: WorkflowEnvironment, startedAt: Timestamp,
         validator: ReplayValidator, seed: Int = 0, threads: WorkflowThreads?
     ) {
-        (self.body, self.environment, self.validator, self.threads) = (body, environment, validator, threads)
+        self.body = body
+        self.environment = environment
+        self.validator = validator
+        self.threads = threads
         now = startedAt
         // FNV-1a of the workflow's id.
         random = environment.id.utf8.reduce(0xcbf2_9ce4_8422_2325 ^ UInt64(truncatingIfNeeded: seed)) {
@@ -178,10 +181,12 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
 
     private func keepsThread() -> Bool {
         if !isStopped, !hasEnded, let result {
-            (task, hasEnded) = (nil, true)
+            task = nil
+            hasEnded = true
             mailbox.end(with: result)
         }
-        let (isActive, hasPendingSteps) = (!isStopped && !hasEnded, !waiters.isEmpty)
+        let isActive = !isStopped && !hasEnded
+        let hasPendingSteps = !waiters.isEmpty
         guard let interruption = mailbox.releaseThread(isActive: isActive, hasPendingSteps: hasPendingSteps) else {
             return false
         }
@@ -207,7 +212,8 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
 
     private func apply(_ event: HistoryEvent) {
         validator.didDeliverEvent()
-        (now, rejections) = (event.time, 0)
+        now = event.time
+        rejections = 0
         switch event {
         case .completion(let completion):
             quota.add(completion)
@@ -230,7 +236,10 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     }
 
     private func stop(in state: RunState, cancelsTask: Bool = true) {
-        (isStopped, rejections, commands, cancelled) = (true, 0, [], [])
+        isStopped = true
+        rejections = 0
+        commands = []
+        cancelled = []
         validator.discard()
         mailbox.stop(in: state)
         failPendingSteps(with: RunEvicted())

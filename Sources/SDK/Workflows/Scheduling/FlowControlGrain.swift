@@ -73,15 +73,21 @@ struct FlowControlGrain: Grain {
     }
 
     private mutating func add(_ request: Acquire, _ turn: inout Turn) throws {
-        let (limits, now) = (request.limits, turn.now.millisecondsSinceEpoch)
-        if turn.isNew { (state.workflow, state.key, state.createdAt) = (request.workflow, limits.key, now) }
+        let limits = request.limits
+        let now = turn.now.millisecondsSinceEpoch
+        if turn.isNew {
+            state.workflow = request.workflow
+            state.key = limits.key
+            state.createdAt = now
+        }
         state.concurrency = limits.concurrency.map { Int32(clamping: $0) }
         state.rateCount = limits.rate.map { Int32(clamping: $0.count) }
         state.ratePeriod = limits.rate?.period.wholeMilliseconds ?? 0
         try endDebounceIfDue(&turn)
         guard let delay = limits.debounce else { return try enqueue(request.permitID, &turn) }
         if let earlier = state.debounced { try decide(earlier, isGranted: false, &turn) }
-        (state.debounced, state.debouncedUntil) = (request.permitID, now + delay.wholeMilliseconds)
+        state.debounced = request.permitID
+        state.debouncedUntil = now + delay.wholeMilliseconds
     }
 
     private mutating func remove(_ release: Release) {
@@ -116,7 +122,8 @@ struct FlowControlGrain: Grain {
 
     /// Grants the permits that the limits allow, and sets the reminder for the next time at which something changes.
     private mutating func advance(_ turn: inout Turn) throws {
-        let (now, period) = (turn.now.millisecondsSinceEpoch, state.ratePeriod)
+        let now = turn.now.millisecondsSinceEpoch
+        let period = state.ratePeriod
         try endDebounceIfDue(&turn)
         state.starts.removeAll { $0 + period <= now }
         for _ in 0..<FlowControlGrain.grantsPerTurn {
@@ -152,13 +159,15 @@ struct FlowControlGrain: Grain {
 
     /// Removes the processed permit ids from the list if few permit ids are waiting.
     private mutating func compact(_ turn: inout Turn) throws {
-        let (count, threshold) = (Int(state.length - state.head), FlowControlGrain.compactionThreshold)
+        let count = Int(state.length - state.head)
+        let threshold = FlowControlGrain.compactionThreshold
         if count == 0 { state.withdrawn = [] }
         guard state.head > 0, count == 0 || state.head >= threshold && count <= threshold / 2 else { return }
         let waiting = try waitingIDs(limit: count, turn)
         guard waiting.count == count else { return }
         turn.removeAll(from: FlowControlGrain.permitIDs)
-        (state.head, state.length) = (0, 0)
+        state.head = 0
+        state.length = 0
         for permitID in waiting { try enqueue(permitID, &turn) }
     }
 
@@ -173,7 +182,8 @@ struct FlowControlGrain: Grain {
 
     private func description(_ elements: [Bytes]) throws -> FlowControlQueue? {
         guard isVisible else { return nil }
-        let (limit, withdrawn) = (FlowControlQueue.maximumListed, Set(state.withdrawn))
+        let limit = FlowControlQueue.maximumListed
+        let withdrawn = Set(state.withdrawn)
         let queued = try elements.dropFirst(Int(state.head)).prefix(limit + withdrawn.count)
             .map { try MessageCoding.decode(String.self, from: $0) }.filter { !withdrawn.contains($0) }
         let debounced = state.debounced.map { [$0] } ?? []

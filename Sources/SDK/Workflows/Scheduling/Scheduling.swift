@@ -41,7 +41,9 @@ public struct Scheduling: Sendable, Hashable {
     ///     workflow, or else the empty key.
     ///   - flowControl: The limits that can delay the start of the workflow. The default is none.
     public init(priority: Priority? = nil, fairnessKey: String? = nil, flowControl: FlowControl? = nil) {
-        (self.priority, self.fairnessKey, self.flowControl) = (priority, fairnessKey, flowControl)
+        self.priority = priority
+        self.fairnessKey = fairnessKey
+        self.flowControl = flowControl
     }
 }
 
@@ -62,7 +64,10 @@ public struct FlowControl: Codable, Sendable, Hashable {
         /// - Parameters:
         ///   - count: The maximum number of starts, from 1 to 10,000.
         ///   - period: The length of the sliding window, from 1 millisecond to 365 days.
-        public init(_ count: Int, per period: Duration) { (self.count, self.period) = (count, period) }
+        public init(_ count: Int, per period: Duration) {
+            self.count = count
+            self.period = period
+        }
     }
 
     /// The key that the limits apply to.
@@ -83,7 +88,10 @@ public struct FlowControl: Codable, Sendable, Hashable {
     ///   - debounce: A delay from 1 millisecond to 365 days. If another workflow with the key arrives during the delay,
     ///     the earlier workflow is cancelled before it has run. The default is no delay.
     public init(key: String = "", concurrency: Int? = nil, rate: Rate? = nil, debounce: Duration? = nil) {
-        (self.key, self.concurrency, self.rate, self.debounce) = (key, concurrency, rate, debounce)
+        self.key = key
+        self.concurrency = concurrency
+        self.rate = rate
+        self.debounce = debounce
     }
 
     /// Checks the ranges, which keep the state of a ``FlowControlGrain`` within its size limit.
@@ -111,7 +119,8 @@ extension WorkflowContext {
     /// A replay follows the journal instead of the rules, so a deployment can add, change or remove flow control.
     func apply(_ scheduling: Scheduling) async throws {
         run.updateMetadata {
-            ($0.priority, $0.fairnessKey) = (scheduling.priority, scheduling.fairnessKey?.truncated(toBytes: 200))
+            $0.priority = scheduling.priority
+            $0.fairnessKey = scheduling.fairnessKey?.truncated(toBytes: 200)
         }
         var request = StepRequest(WorkflowContext.admissionStep, .admission, timeout: .days(3_650))
         if !run.validator.isRecorded(request.name) {

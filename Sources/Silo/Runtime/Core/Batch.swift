@@ -68,8 +68,10 @@ package struct Batch: Sendable {
 
     /// One batch for each input, which isolates the input that makes a transaction fail.
     var singles: [Batch] {
-        var (rest, singles) = (self, [Batch]())
-        (rest.contentAborts, rest.isSuspect) = (0, false)
+        var rest = self
+        var singles = [Batch]()
+        rest.contentAborts = 0
+        rest.isSuspect = false
         while !rest.isWithoutInput { singles.append(rest.removeFirstInput()) }
         return rest.events.isEmpty ? singles : singles + [rest]
     }

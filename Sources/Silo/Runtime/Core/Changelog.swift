@@ -83,7 +83,8 @@ package enum ChangelogKey: Sendable, Hashable {
 
     /// Returns the grain's description as bytes. This avoids creating a string for every grain in every commit.
     private static func bytes(of grain: GrainID) -> Bytes {
-        var (type, key) = (grain.type.name, grain.key)
+        var type = grain.type.name
+        var key = grain.key
         var bytes: [UInt8] = []
         bytes.reserveCapacity(type.utf8.count + 1 + key.utf8.count)
         type.withUTF8 { bytes += $0 }

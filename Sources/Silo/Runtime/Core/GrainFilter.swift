@@ -10,7 +10,8 @@ package struct GrainFilter: Sendable {
 
     private var layers: [[UInt64]] = []
     /// The number of ids that still fit into the last layer, and the number that the next layer holds.
-    private var (room, nextCapacity) = (0, 0)
+    private var room = 0
+    private var nextCapacity = 0
 
     /// Creates an empty filter for about `capacity` ids.
     package init(capacity: Int = 0) { nextCapacity = max(capacity, 1 << 14) }
@@ -30,10 +31,12 @@ package struct GrainFilter: Sendable {
         guard !mayContain(grain) else { return }
         if room == 0 {
             layers.append([UInt64](repeating: 0, count: nextCapacity * GrainFilter.bitsPerID / 64 + 1))
-            (room, nextCapacity) = (nextCapacity, nextCapacity * 2)
+            room = nextCapacity
+            nextCapacity = nextCapacity * 2
         }
         room -= 1
-        let (hash, last) = (GrainFilter.hash(of: grain), layers.count - 1)
+        let hash = GrainFilter.hash(of: grain)
+        let last = layers.count - 1
         for probe in 0..<GrainFilter.probes {
             let bit = GrainFilter.bit(hash, probe, words: layers[last].count)
             layers[last][bit / 64] |= 1 << UInt64(bit % 64)

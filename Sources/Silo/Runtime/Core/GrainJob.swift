@@ -206,7 +206,8 @@ package struct GrainJob: Sendable {
                 try accept(result, of: turn, input)
             } catch {
                 if let reason = turn.unavailableReason, !input.hasCaller {
-                    (blocked, isBlockedByAnotherGrain) = (reason, true)
+                    blocked = reason
+                    isBlockedByAnotherGrain = true
                     return
                 }
                 reject(error, input)
@@ -286,9 +287,14 @@ package struct GrainJob: Sendable {
         do {
             value = .changed(grain, try encoded(grain))
         } catch {
-            (value, timers, hasCompleted, memory) = (constants.value, committed?.timers ?? [], false, constants.memory)
+            value = constants.value
+            timers = committed?.timers ?? []
+            hasCompleted = false
+            memory = constants.memory
             lists = TurnLists(lists: committed?.lists ?? [])
-            (verdicts, replies, checksEachTurn) = ([], [], true)
+            verdicts = []
+            replies = []
+            checksEachTurn = true
         }
     }
 
@@ -414,9 +420,13 @@ package struct GrainJob: Sendable {
         var outgoing = turn.outputs.outgoing
         if let reply = try reply(result.reply, to: input.replyAddress, of: turn) { outgoing.append(reply) }
         if turn.outputs.completes {
-            (value, timers, hasCompleted, lists) = (.absent, [], true, TurnLists())
+            value = .absent
+            timers = []
+            hasCompleted = true
+            lists = TurnLists()
         } else if try turn.outputs.awaitsReply || !turn.outputs.appended.isEmpty || !isUntouched(state, timers: kept) {
-            (value, timers) = (.changed(result.grain, state), kept)
+            value = .changed(result.grain, state)
+            timers = kept
             lists.clear(turn.outputs.cleared)
             lists.append(turn.outputs.appended, life: constants.sequence)
         }

@@ -94,7 +94,9 @@ package struct TypedKind<G: Grain>: GrainKind {
     package init(
         _: G.Type, codec: any RecordCoding, limits: GrainLimits, options: GrainOptions = GrainOptions()
     ) throws(OrchestraError) {
-        var (timers, lists, replies) = (Set<String>(), Set<String>(), [String: String]())
+        var timers = Set<String>()
+        var lists = Set<String>()
+        var replies = [String: String]()
         publishedStreams = Dictionary(options.additionalStreams.map { ($0.topic, $0) }) { first, _ in first }
         for entry in G.handlers.entries {
             switch entry.content {

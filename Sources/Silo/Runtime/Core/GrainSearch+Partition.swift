@@ -19,7 +19,8 @@ extension GrainSearch {
     /// Merges a partition's matches with `earlier`, the result for the preceding partitions, and returns the first
     /// `limit` in order.
     func places(in state: PartitionState, besides earlier: [Place]) -> [Place] {
-        var (found, last) = (earlier, earlier.count == limit ? earlier.last : nil)
+        var found = earlier
+        var last = earlier.count == limit ? earlier.last : nil
         let grains = state.grains
         // Check the listing first, because it is stored inline. Copying a grain's key or record usually causes a cache
         // miss.
@@ -53,8 +54,11 @@ extension GrainSearch {
     /// Returns the first matches in a local store, without the grains whose latest changes it lacks.
     func places(in store: StateStore, except changed: Set<GrainID>) throws(StoreError) -> [Place] {
         var filter = ListingFilter(type: type)
-        (filter.tenant, filter.name, filter.attributes) = (tenant, name, attributes)
-        (filter.awaitsApproval, filter.isOldestFirst) = (awaitsApproval, isOldestFirst)
+        filter.tenant = tenant
+        filter.name = name
+        filter.attributes = attributes
+        filter.awaitsApproval = awaitsApproval
+        filter.isOldestFirst = isOldestFirst
         filter.earliest = max(since ?? filter.earliest, isOldestFirst ? after?.at ?? filter.earliest : filter.earliest)
         if !isOldestFirst, let after { filter.latest = after.at }
         if let until { filter.latest = min(filter.latest, until - .milliseconds(1)) }
@@ -62,7 +66,8 @@ extension GrainSearch {
         var all: [Place] = []
         for (status, owner) in choices(statuses).flatMap({ status in choices(owners).map { (status, $0) } }) {
             var found: [Place] = []
-            (filter.status, filter.owner) = (status, owner)
+            filter.status = status
+            filter.owner = owner
             try store.search(filter) { grain, time in
                 // The store orders only by time, so all grains with the time of the last match are needed.
                 guard found.count < limit || found.last?.at == time else { return false }

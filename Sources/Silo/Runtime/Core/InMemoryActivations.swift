@@ -227,7 +227,10 @@ package struct InMemoryActivations: Sendable {
             \.value)
         let waiting = ordered.flatMap(\.waiting)
         let begun = ordered.compactMap(\.running)
-        (activations, callCount, callBytes, earliestDeadline) = ([:], 0, 0, nil)
+        activations = [:]
+        callCount = 0
+        callBytes = 0
+        earliestDeadline = nil
         return (waiting, begun)
     }
 

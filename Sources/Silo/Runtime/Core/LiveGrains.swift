@@ -89,7 +89,10 @@ package struct LiveGrains: Sendable {
         if entry.round == round { used = (used.count - 1, used.bytes - entry.size) }
     }
 
-    private mutating func beginRound() { (round, used) = (round + 1, (0, 0)) }
+    private mutating func beginRound() {
+        round = round + 1
+        used = (0, 0)
+    }
 
     private mutating func drop(before round: Int) {
         entries = entries.filter { $0.value.round >= round }

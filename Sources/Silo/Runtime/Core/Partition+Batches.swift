@@ -141,9 +141,14 @@ extension Partition {
         package func jobs(
             for prepared: PreparedBatch, _ catalog: GrainCatalog, calls: TurnCalls
         ) -> [GrainJob] {
-            var (jobs, pages, calls) = ([GrainJob](), ReplyLog.OpenPages(), calls)
-            let (groups, sequence) = (prepared.grouped(), state.sequence + 1)
-            let (grains, live, lists) = (state.grains, state.live, state.lists)
+            var jobs = [GrainJob]()
+            var pages = ReplyLog.OpenPages()
+            var calls = calls
+            let groups = prepared.grouped()
+            let sequence = state.sequence + 1
+            let grains = state.grains
+            let live = state.live
+            let lists = state.lists
             jobs.reserveCapacity(groups.count)
             for (grain, inputs) in groups {
                 guard let kind = catalog.kinds[grain.type] else { continue }

@@ -142,7 +142,8 @@ package struct Partition: Sendable {
     package func progress(
         with suspect: SuspectInput, at now: Timestamp
     ) -> (progress: PartitionProgress, crashCount: Int32) {
-        var (suspect, suspects) = (suspect, state.progress?.suspects ?? [])
+        var suspect = suspect
+        var suspects = state.progress?.suspects ?? []
         if let index = suspects.firstIndex(where: { $0.input == suspect.input }) {
             let last = suspects.remove(at: index)
             // An owner that lost or released the partition did not crash, so it does not count against the input.
@@ -208,8 +209,14 @@ package struct Partition: Sendable {
     /// Queued commands keep waiting until their deadlines, because the partition may soon be served again.
     package mutating func endService() -> PendingReplies {
         isServing = false
-        (events, eventBytes, inputError, pending, committing) = ([], 0, nil, [], [])
-        (pausedUntil, recordsBlockedUntil, obstructedUntil) = (nil, nil, nil)
+        events = []
+        eventBytes = 0
+        inputError = nil
+        pending = []
+        committing = []
+        pausedUntil = nil
+        recordsBlockedUntil = nil
+        obstructedUntil = nil
         var replies = discardInMemoryGrains()
         replies.reject(inFlight) { request in
             OrchestraError(
@@ -285,7 +292,8 @@ package struct Partition: Sendable {
     ///
     /// - Returns: The state that had been read.
     package mutating func forget() -> PartitionState {
-        (reading, fencedLeaseExpiry) = (nil, nil)
+        reading = nil
+        fencedLeaseExpiry = nil
         return takeState()
     }
 

@@ -143,7 +143,8 @@ package struct PartitionState: Sendable {
         var memory: [String: ReplyLog.Memory] = [:]
         let forgotten = forgottenCallsEnd
         for case .call(let call) in inputs.lazy.map(\.source) {
-            let (id, method) = (call.request.requestID, call.request.method)
+            let id = call.request.requestID
+            let method = call.request.method
             if let known = replies.recall(id, method, of: grain, at: now, forgotten: forgotten, open: &open) {
                 memory[call.request.memoryKey] = known
             }
@@ -259,7 +260,8 @@ package struct PartitionState: Sendable {
     /// Makes a grain resident, unless it already is. `items` are its records from the local store.
     package mutating func load(_ grain: GrainID, _ items: [RestoredItem]) {
         guard !isResident(grain) else { return }
-        let (count, bytes) = (grains.count, grainBytes + lists.bytes)
+        let count = grains.count
+        let bytes = grainBytes + lists.bytes
         var loaded: Set<ListID> = []
         for item in items {
             restore(item)

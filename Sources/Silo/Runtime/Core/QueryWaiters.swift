@@ -69,7 +69,10 @@ package struct QueryWaiters: Sendable {
         // Sort by name so that simulation runs are deterministic.
         let waits = forCommit.sorted { $0.key.description < $1.key.description }.flatMap(\.value)
         let all = waits + forPositions.map(\.wait) + forServing
-        (forCommit, forPositions, forServing, count) = ([:], [], [], 0)
+        forCommit = [:]
+        forPositions = []
+        forServing = []
+        count = 0
         return all
     }
 

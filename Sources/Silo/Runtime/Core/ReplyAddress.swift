@@ -21,7 +21,9 @@ package struct ReplyAddress: Sendable, Hashable {
         guard command.kind == .command, let handler = command.replyTo,
             let sender = try? GrainID(parsing: command.sentBy)
         else { return nil }
-        (self.sender, self.handler, requestID) = (sender, handler, command.requestId)
+        self.sender = sender
+        self.handler = handler
+        requestID = command.requestId
         caller = command.caller
     }
 

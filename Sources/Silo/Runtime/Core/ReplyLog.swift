@@ -224,7 +224,8 @@ package struct CompletedReply: Sendable {
     package var lifetime: Lifetime
 
     package init(requestID: String, method: String = "", reply: Bytes, lifetime: Lifetime) {
-        (self.requestID, self.method) = (requestID, method)
+        self.requestID = requestID
+        self.method = method
         self.reply = reply
         self.lifetime = lifetime
     }
@@ -279,7 +280,10 @@ private struct PageWriter {
     private let limit: Int
     private var size = 0
 
-    init(until: Timestamp, limit: Int) { (self.until, self.limit) = (until, limit) }
+    init(until: Timestamp, limit: Int) {
+        self.until = until
+        self.limit = limit
+    }
 
     mutating func add(_ reply: CompletedReply, of grain: String) {
         let bytes = reply.reply.count + reply.requestID.utf8.count + reply.method.utf8.count + grain.utf8.count + 32

@@ -33,9 +33,12 @@ package struct StickyPartitioner: Sendable {
         taskTopics: Set<String>, partitionCount: Int32, externalTopics: [String: Int32] = [:],
         singlesPerSecond: Int = 128
     ) {
-        (counts, minimumCount, self.singlesPerSecond) = (externalTopics, partitionCount, singlesPerSecond)
+        counts = externalTopics
+        minimumCount = partitionCount
+        self.singlesPerSecond = singlesPerSecond
         for topic in taskTopics {
-            (rotations[topic], counts[topic]) = (PartitionRotation(count: partitionCount), partitionCount)
+            rotations[topic] = PartitionRotation(count: partitionCount)
+            counts[topic] = partitionCount
         }
     }
 

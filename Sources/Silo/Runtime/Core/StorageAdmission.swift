@@ -24,7 +24,8 @@ package struct StorageAdmission: Sendable {
         func admit(_ key: String, size: Int, call: PendingCall? = nil) {
             let tenant = Tenant(owning: key)
             guard tenant != .none else { return }
-            let (used, quota) = (known[tenant] ?? usage(tenant), limits.storageQuota(of: tenant))
+            let used = known[tenant] ?? usage(tenant)
+            let quota = limits.storageQuota(of: tenant)
             known[tenant] = used
             if used > quota + quota / 2 {
                 decisions.suspensions[tenant] =

@@ -18,12 +18,14 @@ package struct StoredGrains: Sendable {
     package var timerCursor: TimerCursor?
 
     mutating func add(_ totals: StoredTotals) {
-        (count, bytes) = (count + totals.grains, bytes + totals.bytes)
+        count = count + totals.grains
+        bytes = bytes + totals.bytes
         for (tenant, size) in totals.bytesByTenant { usage.add(size, for: tenant) }
     }
 
     mutating func add(count added: Int, bytes size: Int, of grain: GrainID) {
-        (count, bytes) = (count + added, bytes + size)
+        count = count + added
+        bytes = bytes + size
         usage.add(size, forKey: grain.key)
     }
 }
@@ -34,7 +36,10 @@ package struct ChangelogChange: Sendable {
     /// The record's value, or `nil` for a tombstone.
     package var value: Bytes?
 
-    package init(_ item: RestoredItem, value: Bytes?) { (self.item, self.value) = (item, value) }
+    package init(_ item: RestoredItem, value: Bytes?) {
+        self.item = item
+        self.value = value
+    }
 
     /// The grain that the record belongs to, or `nil` if it belongs to the partition.
     var grain: GrainID? {
@@ -49,7 +54,8 @@ package struct ChangelogChange: Sendable {
 extension [ChangelogChange] {
     /// Returns the latest change of each record, in the form that a store writes.
     func coalesced() -> (grains: [GrainID: GrainWrite], own: [PartitionRecord]) {
-        var (grains, own): ([GrainID: GrainWrite], [ChangelogKey: (value: Bytes?, offset: Int64)]) = ([:], [:])
+        var grains: [GrainID: GrainWrite] = [:]
+        var own: [ChangelogKey: (value: Bytes?, offset: Int64)] = [:]
         var records: [GrainID: Int] = [:]
         for index in indices {
             let value = self[index].value

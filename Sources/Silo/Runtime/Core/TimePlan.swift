@@ -23,7 +23,8 @@ package struct TimePlan: Sendable {
     package mutating func reconciles(at now: ContinuousClock.Instant, isWanted: Bool) -> Bool {
         wantsReconcile = wantsReconcile || isWanted
         guard nextReconcile.map({ $0 <= now }) ?? true else { return false }
-        (lastReconcile, wantsReconcile) = (now, false)
+        lastReconcile = now
+        wantsReconcile = false
         return true
     }
 

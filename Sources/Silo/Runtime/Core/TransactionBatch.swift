@@ -21,7 +21,9 @@ package struct TransactionBatch: Sendable {
 
     /// Returns the number of leading batches that fit in the next transaction.
     static func countThatFits(_ batches: some Sequence<TransactionBatch>) -> Int {
-        var (count, records, bytes) = (0, 0, 0)
+        var count = 0
+        var records = 0
+        var bytes = 0
         for batch in batches {
             records += batch.records.count
             bytes += batch.size

@@ -95,7 +95,10 @@ package final class IntegrityMonitor: Sendable {
         }
         // The first result includes the registry, so that a gateway is never ready before both have been checked.
         if status.manifest == nil { try? await checkRegistry(against: manifest) }
-        update { ($0.manifest, $0.topicDamage) = (manifest, found) }
+        update {
+            $0.manifest = manifest
+            $0.topicDamage = found
+        }
         return (manifest, snapshot)
     }
 
@@ -271,7 +274,8 @@ package final class IntegrityMonitor: Sendable {
         snapshot.topics = try await log.describe([Topics.state] + inputs(of: manifest))
         if snapshot.topics[Topics.state] != nil {
             let range = try await log.watermarks(of: changelog)
-            (snapshot.starts, snapshot.ends) = ([changelog: range.low], [changelog: range.high])
+            snapshot.starts = [changelog: range.low]
+            snapshot.ends = [changelog: range.high]
         }
         guard let error = Damage.error(manifest.damage(in: snapshot, inputs: inputs(of: manifest)), names) else {
             return manifest

@@ -24,9 +24,11 @@ struct BatchExecutor: Sendable {
     func run(_ batch: Batch, _ basis: Partition.Basis, _ admission: StorageAdmission) async
         -> Outcome
     {
-        var (prepared, basis) = (PreparedBatch(context.catalog), basis)
+        var prepared = PreparedBatch(context.catalog)
+        var basis = basis
         prepared.isRejected = batch.rejection != nil
-        let (catalog, origin) = (context.catalog, context.origin)
+        let catalog = context.catalog
+        let origin = context.origin
         for case (let index, .record(let record)) in batch.events.enumerated() {
             do throws(OrchestraError) {
                 let disposition =

@@ -17,11 +17,13 @@ final class BatchProcessor: PartitionComponent {
 
     init(host: PartitionHost, storage: PartitionStorage) {
         self.storage = storage
-        let (context, limits) = (host.context, host.context.origin.limits)
+        let context = host.context
+        let limits = host.context.origin.limits
         let turns = TurnExecutor(
             turnTime: limits.turnTime, concurrency: limits.maximumConcurrentTurns, clocks: context.clocks,
             executor: context.taskExecutor)
-        (self.host, batches) = (host, BatchExecutor(context: context, logger: host.logger, turns: turns))
+        self.host = host
+        batches = BatchExecutor(context: context, logger: host.logger, turns: turns)
     }
 
     var abandonedTurnCount: Int { batches.turns.abandonedCount }

@@ -22,9 +22,12 @@ struct ChangelogDecoder: Sendable {
         for event in try await changelog.next(maximumRecords: ChangelogDecoder.pageSize) {
             page.bytes += event.size
             switch event {
-            case .endOfPartition(_, let nextOffset): (page.next, page.isAtEnd) = (nextOffset, true)
+            case .endOfPartition(_, let nextOffset):
+                page.next = nextOffset
+                page.isAtEnd = true
             case .record(let record):
-                (page.next, page.isAtEnd) = (record.offset + 1, false)
+                page.next = record.offset + 1
+                page.isAtEnd = false
                 page.count += 1
                 if let item = try await decode(ChangelogKey(record.key ?? []), record.value, at: record.offset) {
                     page.changes.append(ChangelogChange(item, value: record.value))

@@ -12,7 +12,8 @@ final class ChangelogFollower: PartitionComponent {
     private(set) var changelog: (any RecordSource)?
 
     init(host: PartitionHost, storage: PartitionStorage, runtime: PartitionRuntime) {
-        (self.host, self.storage) = (host, storage)
+        self.host = host
+        self.storage = storage
         self.runtime = runtime
     }
 

@@ -14,8 +14,12 @@ final class DurableGrainCalls: PartitionComponent {
     private let inputEnds: CoalescedRead<[String: Int64]>
 
     init(host: PartitionHost, storage: PartitionStorage, runtime: PartitionRuntime) {
-        (self.host, self.storage, self.runtime) = (host, storage, runtime)
-        let (topics, log, number) = (host.context.catalog.inputTopics, host.context.log, host.number)
+        self.host = host
+        self.storage = storage
+        self.runtime = runtime
+        let topics = host.context.catalog.inputTopics
+        let log = host.context.log
+        let number = host.number
         inputEnds = CoalescedRead(on: host.context.time.executor) {
             var ends: [String: Int64] = [:]
             for topic in topics {
@@ -44,7 +48,8 @@ final class DurableGrainCalls: PartitionComponent {
     private func checkAdmission(_ request: GrainCallRequest) throws(OrchestraError) -> GrainCallReply {
         let size = try MessageCoding.decode(CheckAdmission.self, from: request.payload).size
         let tenant = Tenant(owning: request.grain.key)
-        let (used, quota) = (siloUsage(of: tenant), partition.limits.storageQuota(of: tenant))
+        let used = siloUsage(of: tenant)
+        let quota = partition.limits.storageQuota(of: tenant)
         guard tenant == .none || size <= quota - used else {
             throw StorageAdmission.refusal(for: tenant, used: used, quota: quota)
         }
@@ -115,7 +120,8 @@ final class DurableGrainCalls: PartitionComponent {
         }
         let reading = try ReadElements(request, kind)
         var request = request
-        var (hasReadEnds, hasWaited) = (false, false)
+        var hasReadEnds = false
+        var hasWaited = false
         while true {
             let epoch = epoch
             switch partition.lookUp(request, readsList: reading != nil, hasWaited: hasWaited, until: deadline) {

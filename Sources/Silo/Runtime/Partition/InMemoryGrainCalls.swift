@@ -17,7 +17,9 @@ final class InMemoryGrainCalls: PartitionComponent {
     private let runner: InMemoryTurnRunner
 
     init(host: PartitionHost, runtime: PartitionRuntime) {
-        (self.host, self.runtime, runner) = (host, runtime, InMemoryTurnRunner(context: host.context))
+        self.host = host
+        self.runtime = runtime
+        runner = InMemoryTurnRunner(context: host.context)
     }
 
     /// Answers a call on the current thread if it needs no waiting.
@@ -27,7 +29,8 @@ final class InMemoryGrainCalls: PartitionComponent {
         -> GrainCallReply?
     {
         guard kind.latency.isQuick else { return nil }
-        let (now, epoch) = (context.clocks.monotonic(), epoch)
+        let now = context.clocks.monotonic()
+        let epoch = epoch
         let deadline = try deadline(of: request, at: now)
         guard request.kind == .command else {
             guard let found = try queryState(request, kind, at: now, in: epoch) else { return nil }

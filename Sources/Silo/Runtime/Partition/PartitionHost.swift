@@ -25,7 +25,9 @@ final class PartitionHost {
     let assignment = AsyncNotification()
 
     init(number: Int32, context: PartitionContext, logger: Logger) {
-        (self.number, self.context, self.logger) = (number, context, logger)
+        self.number = number
+        self.context = context
+        self.logger = logger
         partition = Partition(number, knownTypes: Set(context.catalog.kinds.keys), limits: context.origin.limits)
     }
 }

@@ -39,7 +39,10 @@ actor PartitionRuntime: SiloActor {
         var (context, logger) = (context, context.logger)
         context.origin.partition = number
         logger[metadataKey: "partition"] = "\(number)"
-        (self.number, self.context, self.logger, executor) = (number, context, logger, context.time.executor)
+        self.number = number
+        self.context = context
+        self.logger = logger
+        executor = context.time.executor
         host = PartitionHost(number: number, context: context, logger: logger)
     }
 
@@ -69,7 +72,8 @@ actor PartitionRuntime: SiloActor {
     var claims: PartitionClaims { partition.state.claims }
 
     var report: PartitionReport {
-        let (silo, state) = (context.origin.nodeID, partition.state)
+        let silo = context.origin.nodeID
+        let state = partition.state
         return PartitionReport(
             partition: number, silo: silo, state: "\(lifecycleState)", isAssigned: partition.isAssigned,
             claim: lifecycleState.isHolding ? state.claims.offset(ofClaimOf: silo) : nil, grains: state.grainCount,

@@ -81,7 +81,9 @@ final class PartitionStorage: PartitionComponent {
         let beginning = ChangelogReading(tombstoneRetention: context.tombstoneRetention, start: start)
         guard let directory, let settings = context.stores else { return beginning }
         let range = try await context.log.watermarks(of: place(in: Topics.state))
-        let (identity, wall, logger) = (settings.identity(), context.clocks.wall(), logger)
+        let identity = settings.identity()
+        let wall = context.clocks.wall()
+        let logger = logger
         // Half of the window remains for catching up.
         let ages = Duration.seconds(-60)...beginning.window / 2
         let opened: (checkpoint: Checkpoint?, totals: StoredTotals, records: [PartitionRecord])
@@ -142,9 +144,13 @@ final class PartitionStorage: PartitionComponent {
         try? await flush()
         await gate.enter {
             let isDamaged = damage != nil
-            (unwritten, unwrittenBytes, checkpoint, candidate, flushAt, damage, recent) = (
-                [], 0, nil, nil, nil, nil, []
-            )
+            unwritten = []
+            unwrittenBytes = 0
+            checkpoint = nil
+            candidate = nil
+            flushAt = nil
+            damage = nil
+            recent = []
             try? await store.change { store in
                 store = nil
                 if isDamaged { StateStore.delete(directory: directory) }
@@ -199,7 +205,10 @@ final class PartitionStorage: PartitionComponent {
     /// Adds the changes of a commit that has been applied to the state.
     func didCommit(_ changes: [ChangelogChange], after confirmed: Checkpoint? = nil) {
         guard checkpoint != nil else { return }
-        if let confirmed { (checkpoint, candidate) = (confirmed, candidate == confirmed ? nil : candidate) }
+        if let confirmed {
+            checkpoint = confirmed
+            candidate = candidate == confirmed ? nil : candidate
+        }
         if case .progress = changes.last?.item { checkpoint?.requiredSequence = partition.state.sequence }
         for case let grain? in changes.lazy.map(\.grain) { didUse(grain) }
         needsCandidate = true
@@ -222,7 +231,8 @@ final class PartitionStorage: PartitionComponent {
         // An idle partition must renew its checkpoint too, or its store would be too old after a restart.
         if flushAt == nil, context.clocks.wall().duration(since: checkpoint.completeAt) > context.tombstoneRetention / 4
         {
-            (flushAt, needsCandidate) = (instant + context.tombstoneRetention / 20, true)
+            flushAt = instant + context.tombstoneRetention / 20
+            needsCandidate = true
         }
         if let flushAt, flushAt <= instant { wake.notify() }
         return flushAt
@@ -256,7 +266,9 @@ final class PartitionStorage: PartitionComponent {
     private func flush() async throws(KafkaError) {
         let failure: KafkaError? = await gate.enter {
             guard let checkpoint else { return nil }
-            let (changes, bytes, isStandby) = (unwritten, unwrittenBytes, partition.reading != nil)
+            let changes = unwritten
+            let bytes = unwrittenBytes
+            let isStandby = partition.reading != nil
             do throws(KafkaError) {
                 let growth = try await use { store throws(StoreError) in
                     guard !changes.isEmpty || store.checkpoint != checkpoint else { return StoredTotals() }
@@ -290,7 +302,8 @@ final class PartitionStorage: PartitionComponent {
     private func fetchCandidate() async {
         guard needsCandidate, partition.isServing else { return }
         needsCandidate = false
-        let (claim, time) = (partition.claim, context.clocks.wall())
+        let claim = partition.claim
+        let time = context.clocks.wall()
         guard let end = try? await context.log.watermarks(of: place(in: Topics.state)).high, partition.isServing,
             partition.claim == claim, let checkpoint
         else { return }
@@ -324,7 +337,8 @@ final class PartitionStorage: PartitionComponent {
     ///
     /// - Throws: ``KafkaError`` if the store fails or the partition's owner has changed.
     func load(_ grains: some Collection<GrainID>) async throws(KafkaError) {
-        let (grains, claim) = (Array(grains), partition.claim)
+        let grains = Array(grains)
+        let claim = partition.claim
         for grain in grains { loading[grain, default: 0] += 1 }
         defer {
             for grain in grains { loading[grain] = loading[grain].flatMap { $0 > 1 ? $0 - 1 : nil } }
@@ -361,9 +375,9 @@ final class PartitionStorage: PartitionComponent {
         guard checkpoint != nil, partition.isServing, !partition.isDraining, partition.pending.isEmpty else { return }
         let time = partition.state.time(at: now)
         if exchange(&mayEvict, with: false), partition.state.residentBytes > budget {
-            let (pinned, recent, size) = (
-                changedGrains.union(loading.keys), exchange(&recent, with: []), budget / 4 * 3
-            )
+            let pinned = changedGrains.union(loading.keys)
+            let recent = exchange(&recent, with: [])
+            let size = budget / 4 * 3
             partition.state.evict(downTo: size, pinned: pinned, recent: recent, at: time)
         }
         guard partition.state.hasStoredTimers(dueBy: time), let cursor = partition.state.stored?.timerCursor else {

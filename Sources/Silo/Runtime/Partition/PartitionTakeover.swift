@@ -137,7 +137,8 @@ final class PartitionTakeover: PartitionComponent {
     func writeClaim() async -> PartitionLifecycle.Event {
         guard let producer else { return .failed(.closed("The partition has no producer.")) }
         hasClaimed = true
-        let (position, crashCount) = (partition.position, partition.countCrashes(context.fencing))
+        let position = partition.position
+        let crashCount = partition.countCrashes(context.fencing)
         let claim = PartitionClaim(
             silo: context.origin.nodeID, generation: context.generation, transactionalId: context.transactionalID,
             claimedAt: context.clocks.wall(), position: position, crashCount: crashCount)
@@ -207,9 +208,9 @@ final class PartitionTakeover: PartitionComponent {
             let duration = context.clocks.monotonic() - start
             context.metrics.restoredRecords.increment(by: Int64(records))
             context.metrics.restoreTime.recordNanoseconds(duration.nanoseconds)
-            let (grains, bytes, sequence) = (
-                partition.state.grainCount, partition.state.stateBytes, partition.state.sequence
-            )
+            let grains = partition.state.grainCount
+            let bytes = partition.state.stateBytes
+            let sequence = partition.state.sequence
             logger.log(
                 level: duration > .seconds(1) ? .info : .debug, "Restored the partition",
                 metadata: [

@@ -84,7 +84,9 @@ final class TurnExecutor: Sendable {
         return await withCheckedContinuation { continuation in
             state.withLock { state in
                 precondition(state.waiter == nil, "Two batches of one partition must not run concurrently.")
-                (state.jobs, jobs, state.executor) = (jobs, [], executor)
+                state.jobs = jobs
+                jobs = []
+                state.executor = executor
                 state.slots = Array(repeating: Slot(), count: state.jobs.count)
                 state.queue = Deque(state.jobs.indices)
                 state.own = []
@@ -93,7 +95,9 @@ final class TurnExecutor: Sendable {
                 state.waiter = { continuation.resume(returning: conclude($0)) }
                 guard state.jobs.count == 1, state.jobs[0].inputs.count == 1 else { return startQueue(&state) }
                 // A single turn needs only one task, whether or not it suspends.
-                (state.queue, state.own, state.slots[0].runsInQueue) = ([], [0], false)
+                state.queue = []
+                state.own = [0]
+                state.slots[0].runsInQueue = false
                 startOwn(&state)
             }
         }
@@ -188,7 +192,10 @@ final class TurnExecutor: Sendable {
     private func finishIfDone(_ state: inout State) -> Finished? {
         guard state.remaining == 0, let waiter = state.waiter else { return nil }
         state.waiter = nil
-        defer { (state.jobs, state.slots) = ([], []) }
+        defer {
+            state.jobs = []
+            state.slots = []
+        }
         return Finished(waiter: waiter, jobs: state.jobs)
     }
 

@@ -8,7 +8,8 @@ actor AsyncSemaphore: SiloActor {
     private var waiting: Deque<(wait: OneShot<Bool>, isUrgent: @Sendable () -> Bool)> = []
 
     init(limit: Int, on executor: any SerialExecutor) {
-        (free, self.executor) = (limit, executor)
+        free = limit
+        self.executor = executor
     }
 
     /// The number of tasks that are waiting for a permit.

@@ -17,7 +17,8 @@ actor CoalescedRead<Value: Sendable>: SiloActor {
     private var next: [OneShot<Part>] = []
 
     init(on executor: any SerialExecutor, _ read: @escaping @Sendable () async throws -> Value) {
-        (self.executor, self.read) = (executor, read)
+        self.executor = executor
+        self.read = read
     }
 
     func value() async throws -> Value {

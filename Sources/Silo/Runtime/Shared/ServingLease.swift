@@ -24,7 +24,9 @@ actor ServingLease: SiloActor {
 
     /// Creates a lease that requests a tick from `time` whenever a caller starts waiting.
     init(clocks: Clocks, time: TimeKeeper) {
-        (self.clocks, self.time, executor) = (clocks, time, time.executor)
+        self.clocks = clocks
+        self.time = time
+        executor = time.executor
     }
 
     var isHeld: Bool { until.map { clocks.monotonic() < $0 } ?? false }

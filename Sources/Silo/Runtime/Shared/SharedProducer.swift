@@ -315,7 +315,10 @@ private actor PartitionSink: TransactionSink, SiloActor {
     private let sharedProducer: SharedProducer
     private var epoch: Int?
 
-    init(sharedProducer: SharedProducer) { (self.sharedProducer, executor) = (sharedProducer, sharedProducer.executor) }
+    init(sharedProducer: SharedProducer) {
+        self.sharedProducer = sharedProducer
+        executor = sharedProducer.executor
+    }
 
     func initialize(timeout: Duration) async throws(KafkaError) {
         epoch = try await sharedProducer.join(timeout: timeout)

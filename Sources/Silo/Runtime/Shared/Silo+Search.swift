@@ -41,7 +41,8 @@ extension Silo {
     private nonisolated func search(
         _ wanted: GrainSearch, _ partitions: SiloPartitions, timeout timeLeft: Duration
     ) async -> FoundGrains {
-        var (places, found): ([GrainSearch.Place], FoundGrains) = ([], FoundGrains())
+        var places: [GrainSearch.Place] = []
+        var found: FoundGrains = FoundGrains()
         for runtime in await partitions.runtimes {
             guard let first = await runtime.places(wanted, besides: places) else { continue }
             found.partitions.insert(runtime.number)

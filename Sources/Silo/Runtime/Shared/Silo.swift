@@ -272,7 +272,8 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
         _ log: any SiloLog, _ sharedProducer: SharedProducer, _ heartbeats: Heartbeats, _ lease: ServingLease,
         _ time: TimeKeeper
     ) -> SiloPartitions {
-        let (configuration, logger) = (configuration, logger)
+        let configuration = configuration
+        let logger = logger
         let fencing = SiloOwnerFencing(
             configuration, producer: sharedProducer, heartbeats: heartbeats, network: network, logger: logger,
             peerStatus: { [weak self] other in

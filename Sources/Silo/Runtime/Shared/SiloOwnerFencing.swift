@@ -60,7 +60,8 @@ actor SiloOwnerFencing: OwnerFencing, SiloActor {
         self.heartbeats = heartbeats
         self.network = network
         self.logger = logger
-        (self.peerStatus, self.view) = (peerStatus, view)
+        self.peerStatus = peerStatus
+        self.view = view
         self.makeProducer = makeProducer
     }
 

@@ -154,7 +154,8 @@ actor SiloPartitions: SiloActor {
 
     /// Releases all partitions without waiting for a handoff.
     func close() {
-        (isLeaving, isClosing) = (true, true)
+        isLeaving = true
+        isClosing = true
         for runtime in runtimes { runtime.assumeIsolated { $0.drain() } }
         finishIfEmpty()
     }

@@ -12,7 +12,9 @@ actor TimeKeeper: SiloActor {
     private var hasChanged = false
 
     init(tick: Duration, clocks: Clocks, on executor: any SerialExecutor) {
-        (self.tick, self.clocks, self.executor) = (tick, clocks, executor)
+        self.tick = tick
+        self.clocks = clocks
+        self.executor = executor
     }
 
     /// Requests a tick within one tick interval. Call this when there is a new deadline, delay or running turn.
@@ -49,7 +51,10 @@ actor TimeKeeper: SiloActor {
     ///
     /// - Returns: Whether a reconciliation was requested.
     func begin() -> Bool {
-        defer { (isTickRequested, hasChanged) = (false, false) }
+        defer {
+            isTickRequested = false
+            hasChanged = false
+        }
         return hasChanged
     }
 

@@ -126,7 +126,8 @@ extension Topics {
                 "segment.ms": String(min(day, purge / 6)), "max.message.bytes": size,
             ]
         }
-        let (events, letters) = (expiring(after: 7 * day), expiring(after: 30 * day))
+        let events = expiring(after: 7 * day)
+        let letters = expiring(after: 30 * day)
         // Small segments let compaction remove overwritten records sooner.
         let changelog = [
             "cleanup.policy": "compact", "segment.bytes": String(16 << 20),

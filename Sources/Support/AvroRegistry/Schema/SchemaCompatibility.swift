@@ -193,7 +193,8 @@ private struct CompatibilityCheck {
     }
 
     private func mismatch(_ readerType: AvroType, _ writerType: AvroType, _ path: String) -> AvroIncompatibility {
-        let (expected, found) = (reader.describe(readerType), writer.describe(writerType))
+        let expected = reader.describe(readerType)
+        let found = writer.describe(writerType)
         return AvroIncompatibility(
             kind: .typeMismatch, path: path.isEmpty ? "/" : path,
             detail: "reader type: \(expected) not compatible with writer type: \(found)")

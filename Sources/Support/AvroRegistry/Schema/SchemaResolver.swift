@@ -112,7 +112,8 @@ package struct SchemaResolver: Sendable {
             case (.primitive(let source, _), .primitive(let target, _)): return source == target
             case (.array, .array), (.map, .map): return true
             case (.named(let source), .named(let target)):
-                let (from, to) = (writer.definitions[source], reader.definitions[target])
+                let from = writer.definitions[source]
+                let to = reader.definitions[target]
                 guard from.kind == to.kind else { return false }
                 return exactName ? from.name == to.name : to.accepts(nameOf: from)
             default: return false

@@ -123,7 +123,9 @@ package enum CanonicalJSON {
         /// Appends a value if this node is an array. Otherwise, replaces this node's content with the value.
         private func add(_ node: Node) {
             guard elements == nil else { return elements?.append(node) ?? () }
-            (scalar, elements, members) = (node.scalar, node.elements, node.members)
+            scalar = node.scalar
+            elements = node.elements
+            members = node.members
         }
 
         static var null: Node {

@@ -78,7 +78,8 @@ final class JSONInput {
 
     private func scanMembers(_ token: Int, depth: Int, areNamed: Bool) -> Bool {
         let end = areNamed ? UInt8(ascii: "}") : UInt8(ascii: "]")
-        var (last, isSorted) = (token, true)
+        var last = token
+        var isSorted = true
         position += 1
         skipSpace()
         if consume(end) { return finish(token) }
@@ -293,7 +294,8 @@ final class JSONInput {
     func member(_ name: String, of object: Int) -> Int? {
         var name = name
         return name.withUTF8 { name in
-            let (first, end) = (object + 1, Int(tokens[object].next))
+            let first = object + 1
+            let end = Int(tokens[object].next)
             let last = max(first, Int(tokens[object].note))
             let found = find(name, from: last, to: end) ?? find(name, from: first, to: last)
             guard let found else {
@@ -309,7 +311,8 @@ final class JSONInput {
     private func find(_ name: UnsafeBufferPointer<UInt8>, from first: Int, to end: Int) -> Int? {
         var token = first
         while token < end {
-            let (start, length) = (Int(tokens[token].start) + 1, Int(tokens[token].end - tokens[token].start) - 2)
+            let start = Int(tokens[token].start) + 1
+            let length = Int(tokens[token].end - tokens[token].start) - 2
             if length == name.count, name.elementsEqual(text[start..<start + length]) { return token }
             token = Int(tokens[token + 1].next)
         }

@@ -154,7 +154,8 @@ final class JSONOutput {
         if Value.self == URL.self { return append(same(value, URL.self).absoluteString) }
         if Value.self == Date.self, let text = same(value, Date.self).rfc3339 { return append(text) }
         if Value.self == Decimal.self { return needsFallback = true }
-        let (start, depth) = (count, containers.count)
+        let start = count
+        let depth = containers.count
         try value.encode(to: JSONValueEncoder(output: self, depth: depth, start: start))
         close(to: depth)
         // The value encoded nothing.

@@ -76,7 +76,8 @@ package struct JSONParser {
             throw fail(position < bytes.count ? "expected an object, \"{\", not \(found)" : "the text is empty")
         }
         // Most objects have few members, for which a linear search is faster than a set.
-        var (few, many): ([String], Set<String>) = ([], [])
+        var few: [String] = []
+        var many: Set<String> = []
         try list(until: "}") { (parser) throws(JSONParseError) in
             parser.memberStart = parser.position
             guard parser.peek == UInt8(ascii: "\"") else {

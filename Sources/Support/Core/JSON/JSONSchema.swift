@@ -80,7 +80,8 @@ final class SampleNotes {
 
     func noteObject(_ names: [String]) {
         guard case .unknown = kind else { return }
-        (kind, self.names) = (.object([]), names)
+        kind = .object([])
+        self.names = names
     }
 
     /// Returns the index of the enum case to decode.

@@ -106,7 +106,8 @@ extension [UInt8] {
     guard let bytes = text.baseAddress else { return start }
     var place = start
     // Test eight bytes at a time. Each subtraction sets the high bit of a byte that is zero or below 0x20.
-    let (ones, highest): (UInt64, UInt64) = (0x0101_0101_0101_0101, 0x8080_8080_8080_8080)
+    let ones: UInt64 = 0x0101_0101_0101_0101
+    let highest: UInt64 = 0x8080_8080_8080_8080
     while place + 8 <= text.count {
         let word = UnsafeRawPointer(bytes + place).loadUnaligned(as: UInt64.self)
         let quotes = word ^ (ones &* 0x22)

@@ -76,7 +76,8 @@ private struct JSONArrayDecoder: UnkeyedDecodingContainer {
 
     var codingPath: [any CodingKey] { input.noPath }
     var count: Int? {
-        var (count, element) = (0, array + 1)
+        var count = 0
+        var element = array + 1
         while element < input.tokens[array].next {
             count += 1
             element = Int(input.tokens[element].next)

@@ -60,7 +60,8 @@ package struct CircuitBreaker: Sendable {
         for circuit in CircuitBreaker.circuits(of: request) {
             var history = histories[circuit] ?? History()
             for loss in losses where history.lastCrash.map({ loss > $0 + CircuitBreaker.sameCrash }) ?? true {
-                (history.crashes, history.lastCrash) = (history.crashes + 1, loss)
+                history.crashes = history.crashes + 1
+                history.lastCrash = loss
             }
             if history.crashes >= CircuitBreaker.crashLimit {
                 let time = CircuitBreaker.firstOpenTime * (1 << min(history.crashes - CircuitBreaker.crashLimit, 10))

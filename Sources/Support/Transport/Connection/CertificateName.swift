@@ -9,7 +9,8 @@ struct CertificateName: Hashable, CustomStringConvertible {
     private let nodeID: String
 
     init(_ identity: NodeIdentity) {
-        (role, nodeID) = ("\(identity.role)", identity.nodeID)
+        role = "\(identity.role)"
+        nodeID = identity.nodeID
     }
 
     /// Parses a URI. Returns `nil` if the URI does not identify any nodes.
@@ -18,7 +19,8 @@ struct CertificateName: Hashable, CustomStringConvertible {
         let parts = uri.dropFirst(CertificateName.scheme.count).split(
             separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
         guard parts.count == 2, !parts[1].isEmpty else { return nil }
-        (role, nodeID) = (String(parts[0]), String(parts[1]))
+        role = String(parts[0])
+        nodeID = String(parts[1])
     }
 
     func covers(_ identity: NodeIdentity) -> Bool {

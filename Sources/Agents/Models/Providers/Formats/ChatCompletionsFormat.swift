@@ -26,7 +26,8 @@ struct ChatCompletionsFormat: WireFormat {
     // MARK: Requests
 
     static func body(of request: WireRequest) -> JSONValue {
-        let (settings, profile) = (request.settings, request.profile)
+        let settings = request.settings
+        let profile = request.profile
         let tools = request.tools.map { tool, schema -> JSONValue in
             var function: JSONValue = [
                 "name": .string(tool.name), "description": .string(tool.description), "parameters": schema.json,
@@ -185,7 +186,8 @@ struct ChatCompletionsFormat: WireFormat {
 
     private mutating func merge(call delta: JSONValue, isComplete: Bool) {
         let index = delta["index"]?.integerValue
-        let (id, name) = (delta["id"]?.stringValue ?? "", delta["function"]?["name"]?.stringValue ?? "")
+        let id = delta["id"]?.stringValue ?? ""
+        let name = delta["function"]?["name"]?.stringValue ?? ""
         // The API specifies a string, but some servers send a JSON object.
         let arguments = delta["function"]?["arguments"].map { $0 == .null ? "" : $0.text } ?? ""
         var place = isComplete ? nil : calls.lastIndex { index == nil || $0.index == index }
@@ -206,10 +208,12 @@ struct ChatCompletionsFormat: WireFormat {
     }
 
     func finish() -> DecodedResponse {
-        var (response, data) = (response, providerData)
+        var response = response
+        var data = providerData
         response.append(thinkTags.remainder)
         if response.reasoning.isEmpty, let (reasoning, answer) = ThinkTagParser.splitUnopened(response.text) {
-            (response.reasoning, response.text) = (reasoning, answer)
+            response.reasoning = reasoning
+            response.text = answer
         }
         response.toolCalls = calls.map(\.call)
         if !reasoningDetails.isEmpty { data.set("reasoning_details", .array(reasoningDetails)) }

@@ -26,7 +26,8 @@ struct MessagesFormat: WireFormat {
     // MARK: Requests
 
     static func body(of request: WireRequest) -> JSONValue {
-        let (settings, profile) = (request.settings, request.profile)
+        let settings = request.settings
+        let profile = request.profile
         var system = request.messages.filter { $0.role == .system }.flatMap(blocks)
         var turns: [(role: JSONValue, content: [JSONValue])] = []
         for message in request.messages where message.role != .system {
@@ -127,7 +128,8 @@ struct MessagesFormat: WireFormat {
             throw DecodedResponse.bad("The response has no content or stop_reason.")
         }
         for (index, block) in content.enumerated() { blocks[index] = Block(json: block) }
-        (response.finishReason, response.model) = (reason, document["model"]?.stringValue)
+        response.finishReason = reason
+        response.model = document["model"]?.stringValue
         merge(usage: document["usage"])
     }
 
@@ -171,7 +173,8 @@ struct MessagesFormat: WireFormat {
     }
 
     func finish() -> DecodedResponse {
-        var (response, content) = (response, [JSONValue]())
+        var response = response
+        var content = [JSONValue]()
         for (_, block) in blocks.sorted(by: { $0.key < $1.key }) {
             var json = block.json
             for (name, pieces) in block.deltas where name != "partial_json" {

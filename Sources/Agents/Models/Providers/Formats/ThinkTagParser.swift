@@ -26,7 +26,8 @@ struct ThinkTagParser {
         if state == .start {
             let start = held.drop(while: ThinkTagParser.isSpace)
             if start.starts(with: ThinkTagParser.opening) {
-                (state, held) = (.reasoning, Array(start.dropFirst(ThinkTagParser.opening.count)))
+                state = .reasoning
+                held = Array(start.dropFirst(ThinkTagParser.opening.count))
             } else if !ThinkTagParser.opening.starts(with: start) {
                 state = .answer
             }

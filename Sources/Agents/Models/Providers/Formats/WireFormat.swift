@@ -47,8 +47,11 @@ struct WireRequest {
     let isStreamed: Bool
 
     init(_ request: ChatRequest, model: String, profile: ProviderProfile, provider: String, isStreamed: Bool) {
-        (self.profile, self.model, self.isStreamed) = (profile, model, isStreamed)
-        (settings, toolChoice) = (request.settings, request.toolChoice)
+        self.profile = profile
+        self.model = model
+        self.isStreamed = isStreamed
+        settings = request.settings
+        toolChoice = request.toolChoice
         messages = HistoryNormalizer.normalize(request.messages, for: profile, provider: provider)
         tools = request.tools.map {
             ($0, ProviderSchema($0.parameters, allowsStrictMode: $0.allowsStrictMode, for: profile))
