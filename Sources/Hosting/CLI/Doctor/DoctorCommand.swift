@@ -239,7 +239,7 @@ struct DoctorCommand: ApplicationCommand {
             findings.append(
                 Finding(
                     .warning, "Topic IDs are not available, so a recreated topic is detected only by its offsets.",
-                    "Use Kafka 2.8 or later, and build with librdkafka 2.3 or later."))
+                    "Use Kafka 2.8 and librdkafka 2.3 or later, as `make release` does."))
         }
         return findings
     }

@@ -208,7 +208,7 @@ package final class IntegrityMonitor: Sendable {
         if snapshot.topics[Topics.state]?.id == nil {
             logger.warning(
                 "Topic ids are not available, so a recreated topic is detected only by its offsets",
-                metadata: ["next": "Use Kafka 2.8 or later, and build with librdkafka 2.3 or later."])
+                metadata: ["next": "Use Kafka 2.8 and librdkafka 2.3 or later, as `make release` does."])
         }
         manifest.layout = ClusterManifest.Layout(partitionCount: partitionCount, inputs: inputs)
         manifest.record(snapshot, inputs: inputs)
