@@ -138,10 +138,16 @@ let package = Package(
         module(
             "Agents",
             [
-                "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore", "OrchestraKafka", "OrchestraGrains",
-                "OrchestraHTTPClient", "OrchestraKernel", "OrchestraModels", "OrchestraRecords", "OrchestraWorkflows",
-                crypto, deque, lifecycle, logging, metrics, subprocess, tracing,
-            ], path: "Sources/Agents", exclude: ["Kernel", "Models"]),
+                "OrchestraCore", "OrchestraGrains", "OrchestraHTTPClient", "OrchestraKernel", "OrchestraModels",
+                "OrchestraRecords", "OrchestraWorkflows", crypto, logging, subprocess, tracing,
+            ], path: "Sources/Agents", exclude: ["Kernel", "Models", "Worker"]),
+        module(
+            "Worker",
+            [
+                "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore", "OrchestraGrains",
+                "OrchestraKafka", "OrchestraKernel", "OrchestraModels", "OrchestraRecords", "OrchestraWorkflows", deque,
+                lifecycle, logging, metrics,
+            ], path: "Sources/Agents/Worker"),
         module(
             "Sessions",
             [
@@ -256,22 +262,22 @@ let package = Package(
             "Node",
             [
                 "OrchestraAgentFiles", "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry",
-                "OrchestraBlobStores", "OrchestraCore", "OrchestraDiscord", "OrchestraEvaluations", "OrchestraKafka",
-                "OrchestraGateway", "OrchestraGrains", "OrchestraHTTPClient", "OrchestraKernel", "OrchestraKnowledge",
+                "OrchestraBlobStores", "OrchestraCore", "OrchestraDiscord", "OrchestraEvaluations", "OrchestraGateway",
+                "OrchestraGrains", "OrchestraHTTPClient", "OrchestraKafka", "OrchestraKernel", "OrchestraKnowledge",
                 "OrchestraMembership", "OrchestraMembershipNetwork", "OrchestraModels", "OrchestraOperations",
                 "OrchestraPlacement", "OrchestraRecords", "OrchestraSessions", "OrchestraSilo", "OrchestraTLS",
-                "OrchestraTransport", "OrchestraWorkflows", localBroker, localRegistry, configuration, coreMetrics,
-                lifecycle, logging, tracing,
+                "OrchestraTransport", "OrchestraWorker", "OrchestraWorkflows", localBroker, localRegistry,
+                configuration, coreMetrics, lifecycle, logging, tracing,
             ], path: "Sources/Hosting/Node"),
         module(
             "CLI",
             [
                 "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraBackup", "OrchestraBlobStores",
-                "OrchestraClient", "OrchestraCore", "OrchestraEvaluations", "OrchestraKafka", "OrchestraGateway",
-                "OrchestraGrains", "OrchestraHTTPClient", "OrchestraKernel", "OrchestraKnowledge",
+                "OrchestraClient", "OrchestraCore", "OrchestraEvaluations", "OrchestraGateway", "OrchestraGrains",
+                "OrchestraHTTPClient", "OrchestraKafka", "OrchestraKernel", "OrchestraKnowledge",
                 "OrchestraMembershipNetwork", "OrchestraModels", "OrchestraNode", "OrchestraOperations",
-                "OrchestraSilo", "OrchestraTLS", "OrchestraTransport", "OrchestraWorkflows", localBroker,
-                argumentParser, lifecycle, logging, tracing, unixSignals,
+                "OrchestraSilo", "OrchestraTLS", "OrchestraTransport", "OrchestraWorker", "OrchestraWorkflows",
+                localBroker, argumentParser, lifecycle, logging, tracing, unixSignals,
             ], path: "Sources/Hosting/CLI"),
         library(
             "Orchestra",

@@ -1,6 +1,6 @@
 import Dispatch
 import Foundation
-import Logging
+package import Logging
 import Synchronization
 
 /// Warns about agents and activities that block the threads that all tasks of a worker share.
@@ -46,7 +46,7 @@ package final class BlockingMonitor: Sendable {
     private let stop = DispatchSemaphore(value: 0)
 
     /// Creates the executors and starts the monitor's thread, which ends when the monitor is released.
-    init(agents: some Sequence<String>, logger: Logger) {
+    package init(agents: some Sequence<String>, logger: Logger) {
         executors = Dictionary(uniqueKeysWithValues: agents.map { ($0, Executor(agent: $0)) })
         Thread.detachNewThread { [executors, stop] in
             var quietUntil: [String: ContinuousClock.Instant] = [:]

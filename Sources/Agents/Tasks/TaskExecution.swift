@@ -11,7 +11,7 @@ import Tracing
 /// Runs tasks with their agents and converts the outcomes to results.
 package struct TaskExecution: Sendable {
     /// The agents, keyed by name.
-    let agents: [String: Agent]
+    package let agents: [String: Agent]
     private let worker: String
     private let pool: AgentPool
     private let kernel: Kernel
@@ -24,7 +24,7 @@ package struct TaskExecution: Sendable {
     private let deadlines = Deadlines()
     private let blocking: BlockingMonitor?
     private let transcripts = TranscriptCache()
-    let statistics = StatisticsRecorder()
+    package let statistics = StatisticsRecorder()
     /// Lets a test cluster replace or interrupt tool calls.
     package var toolHook: ToolHook?
     /// The time after which a running task is watched for cancellation. Most activities have finished by then.
@@ -208,7 +208,7 @@ package struct TaskExecution: Sendable {
 
     /// Returns the result of an attempt that ended through no fault of its own. The workflow retries the task if it
     /// still needs it.
-    func interruptedResult(_ task: AgentTask, _ reason: String) -> AgentResult {
+    package func interruptedResult(_ task: AgentTask, _ reason: String) -> AgentResult {
         result(task, now(), error: reason, retryAfter: .zero)
     }
 
@@ -235,6 +235,11 @@ extension Agent {
         context.input = try await context.cluster.blobs.resolve(context.input)
         return try await context.cluster.blobs.offload(work(context))
     }
+}
+
+/// An error that indicates that the worker stopped before it finished a record.
+package struct TaskAbandoned: Error {
+    package init() {}
 }
 
 private struct TaskTimedOut: Error {}

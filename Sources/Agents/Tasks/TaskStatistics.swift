@@ -82,7 +82,7 @@ struct TaskStatistics: InMemoryGrain {
 }
 
 /// Collects the statistics of one worker, and sends them to ``TaskStatistics``.
-final class StatisticsRecorder: Sendable {
+package final class StatisticsRecorder: Sendable {
     private static let interval = Duration.seconds(5)
 
     private let minutes = Mutex<[Int64: MinuteStatistics]>([:])
@@ -108,7 +108,7 @@ final class StatisticsRecorder: Sendable {
     }
 
     /// Sends the last hour at intervals, until the task is cancelled.
-    func report(to cluster: OrchestraClient) async {
+    package func report(to cluster: OrchestraClient) async {
         let worker = UInt32.random(in: .min ... .max)
         while (try? await Task.sleep(for: StatisticsRecorder.interval)) != nil {
             let oldest = Timestamp.now.minute - MinuteStatistics.retainedMinutes

@@ -1,4 +1,5 @@
 package import Logging
+package import OrchestraAgents
 import OrchestraAvro
 package import OrchestraAvroRegistry
 package import OrchestraCore

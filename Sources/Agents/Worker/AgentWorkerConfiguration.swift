@@ -1,3 +1,4 @@
+package import OrchestraAgents
 package import OrchestraCore
 package import OrchestraGrains
 package import OrchestraKafka

@@ -1,5 +1,6 @@
 import Logging
 import Metrics
+import OrchestraAgents
 import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore

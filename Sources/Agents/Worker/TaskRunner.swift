@@ -1,4 +1,5 @@
 import Logging
+import OrchestraAgents
 import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
@@ -192,8 +193,7 @@ extension DeadLetter {
     }
 }
 
-/// An error that indicates that the worker stopped before it finished a record.
-package struct TaskAbandoned: Error {
+extension TaskAbandoned {
     static func sleep(for duration: Duration) async throws(TaskAbandoned) {
         do { try await Task.sleep(for: duration) } catch { throw TaskAbandoned() }
     }

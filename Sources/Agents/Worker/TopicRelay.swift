@@ -1,4 +1,5 @@
 import Logging
+import OrchestraAgents
 package import OrchestraCore
 package import OrchestraGrains
 import OrchestraKafka

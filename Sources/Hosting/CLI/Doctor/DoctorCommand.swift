@@ -9,6 +9,7 @@ import OrchestraKafka
 import OrchestraNode
 import OrchestraSilo
 import OrchestraTransport
+import OrchestraWorker
 
 /// `orchestra doctor`: checks whether the configuration and the environment are suitable for a cluster.
 struct DoctorCommand: ApplicationCommand {

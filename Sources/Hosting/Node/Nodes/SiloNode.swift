@@ -9,6 +9,7 @@ import OrchestraMembershipNetwork
 import OrchestraSessions
 import OrchestraSilo
 import OrchestraTransport
+import OrchestraWorker
 import OrchestraWorkflows
 import ServiceLifecycle
 

@@ -10,6 +10,7 @@ package import OrchestraModels
 import OrchestraSessions
 import OrchestraSilo
 import OrchestraTransport
+import OrchestraWorker
 import OrchestraWorkflows
 
 extension Node {
