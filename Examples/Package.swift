@@ -2,7 +2,7 @@
 import PackageDescription
 
 // The examples are a separate package, like any application. Your package can use a URL instead of a path:
-// .package(url: "https://…/orchestra", .upToNextMinor(from: "0.1.0"))
+// .package(url: "https://…/orchestra", branch: "main")
 let orchestra = Target.Dependency.product(name: "Orchestra", package: "orchestra")
 let testing = Target.Dependency.product(name: "OrchestraTesting", package: "orchestra")
 let postgres = Target.Dependency.product(name: "OrchestraPostgres", package: "orchestra")
