@@ -13,8 +13,8 @@ RUN pin-debian "$DEBIAN_SNAPSHOT"
 WORKDIR /source
 # Install and resolve dependencies first, so that these layers stay cached when only the sources change. Silos need
 # librdkafka 2.4 or later, because older versions busy-wait in transactions.
-COPY scripts/setup scripts/
-RUN scripts/setup && pkg-config --atleast-version=2.4 rdkafka
+COPY scripts/setup scripts/build-librdkafka scripts/
+RUN scripts/setup --release && scripts/build-librdkafka /opt/librdkafka
 COPY Package.swift deploy/swift-versions.json ./
 # SwiftPM keeps the pinned versions if Package.swift allows them. If it selects any other version, diff fails the build.
 RUN cp swift-versions.json Package.resolved \
@@ -33,8 +33,8 @@ COPY deploy/pin-debian /usr/local/sbin/
 RUN pin-debian "$DEBIAN_SNAPSHOT"
 
 # `orchestra new` generates the rest of this file for applications too. A test keeps the two in sync.
-# Use the librdkafka that scripts/setup built, because Debian 12's version busy-waits in transactions.
-COPY --from=build /usr/lib/*/librdkafka.so.1 /usr/local/lib/
+# Use the librdkafka that scripts/build-librdkafka built, because Debian 12's version busy-waits in transactions.
+COPY --from=build /opt/librdkafka/librdkafka.so.1 /usr/local/lib/
 RUN apt-get update \
     && apt-get install -y --no-install-recommends \
         ca-certificates curl libavro23 libcurl4 liblz4-1 libsasl2-2 libsqlite3-0 libssl3 libstdc++6 libzstd1 \

@@ -192,7 +192,7 @@ def main():
     parser.add_argument("--count", type=int, default=1000)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--seconds", type=float, default=60, help="how long to inject faults, in seconds")
-    parser.add_argument("--binary", default=str(ROOT / ".build/release/chaos-orchestra"))
+    parser.add_argument("--binary", default=str(ROOT / ".build/debug/chaos-orchestra"))
     options = parser.parse_args()
     if not pathlib.Path(options.binary).exists():
         parser.error(f"{options.binary} is missing. Run `make chaos` to build it.")

@@ -73,7 +73,7 @@ def parse():
     parser.add_argument("--rate", type=float, default=200, help="workflows to start per second")
     parser.add_argument("--calls", type=float, default=60, help="counter and register operations per second")
     parser.add_argument("--faults", help=f"comma-separated faults to inject, from: {', '.join(adversary.FAULTS)}")
-    parser.add_argument("--binary", default=str(ROOT / ".build/release/chaos-orchestra"))
+    parser.add_argument("--binary", default=str(ROOT / ".build/debug/chaos-orchestra"))
     parser.add_argument("--folder", help="folder for the logs and data of failed runs (default: a temporary folder)")
     parser.add_argument("--keep", action="store_true", help="also keep the logs and data of successful runs")
     parser.add_argument("--log-level", default="info")

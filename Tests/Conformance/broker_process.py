@@ -17,7 +17,7 @@ import time
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 DEFAULT_COMMAND = (
-    f"{ROOT}/.build/release/orchestra broker --data-dir {{data}} --listen 127.0.0.1:{{port}} --no-registry"
+    f"{ROOT}/.build/debug/orchestra broker --data-dir {{data}} --listen 127.0.0.1:{{port}} --no-registry"
 )
 COMPILING = threading.Lock()
 

@@ -25,7 +25,7 @@ from broker_process import ROOT, BrokerProcess, wait_until
 from registry_mutations import MUTATIONS, Call, Response
 
 COMMAND = (
-    f"{ROOT}/.build/release/orchestra broker --data-dir {{data}} --listen 127.0.0.1:{{port}} "
+    f"{ROOT}/.build/debug/orchestra broker --data-dir {{data}} --listen 127.0.0.1:{{port}} "
     "--registry-listen 127.0.0.1:0"
 )
 

@@ -58,6 +58,16 @@ import Testing
         #expect(image.contains("&& '/home/ada/my orchestra'/scripts/setup "))
     }
 
+    @Test func makefileUsesOptionsOfDevelopmentBuild() throws {
+        func options(in text: String) -> Set<Substring> {
+            let lines = text.split(separator: "\n").filter { $0.contains("-Xswiftc") || $0.contains("-debug-info") }
+            return Set(lines.flatMap { $0.matches(of: /[ (](-[-\w=]+)/).map(\.output.1) }).subtracting(["-s"])
+        }
+        let script = try String(contentsOf: Self.root.appending(path: "scripts/swift"), encoding: .utf8)
+        #expect(options(in: script).contains("-whole-module-optimization"))
+        #expect(options(in: try file("Makefile", .clone("/orchestra"))) == options(in: script))
+    }
+
     /// One Compose file and one set of Kubernetes manifests must work for any application.
     @Test func runtimeStageMatchesDeployDockerfile() throws {
         let ours = try String(contentsOf: Self.root.appending(path: "deploy/Dockerfile"), encoding: .utf8)

@@ -10,7 +10,7 @@ struct NewCommand: ParsableCommand {
         abstract: "Create a Swift package with a sample workflow, agent and tests.",
         discussion: """
               \(commandName) new Shop
-              cd Shop && swift test
+              cd Shop && make test
             """)
 
     @Argument(help: ArgumentHelp("The name of the application and of its new directory.", valueName: "name"))
@@ -57,9 +57,9 @@ struct NewCommand: ParsableCommand {
             Created \(name)/. Next steps:
 
               cd \(name)
-              swift test  # the first build takes a few minutes
-              swift run \(name) up  # starts a local cluster; then, in another terminal:
-              swift run \(name) run --workflow Announcement "The shop opens at nine."
+              make test  # the first build takes a few minutes
+              make up  # starts a local cluster; then, in another terminal:
+              .build/debug/\(name) run --workflow Announcement "The shop opens at nine."
             """)
     }
 
@@ -155,7 +155,7 @@ struct ApplicationTemplate {
 
     var files: [(path: String, text: String)] {
         [
-            ("Package.swift", package), (".gitignore", ".build/\n.orchestra/\n"),
+            ("Package.swift", package), ("Makefile", makefile), (".gitignore", ".build/\n.orchestra/\n"),
             ("Dockerfile", dockerfile), (".dockerignore", ".build\n.git\n.orchestra\n"),
             ("Sources/\(name)/Announcement.swift", workflow), ("Sources/\(name)/\(name)App.swift", application),
             ("Tests/\(name)Tests/AnnouncementTests.swift", tests),
@@ -182,6 +182,32 @@ struct ApplicationTemplate {
         """
     }
 
+    /// The options are those of Orchestra's `scripts/swift`. A test checks that the two agree.
+    private var makefile: String {
+        """
+        # These options compile each module in one piece, without debug information or an index, which shortens the
+        # first build. SwiftPM rebuilds everything when an option changes, so use these targets consistently.
+        options := -debug-info-format none --disable-index-store
+        options += -Xswiftc -whole-module-optimization -Xswiftc -no-emit-module-separately-wmo
+        options += -Xswiftc -num-threads -Xswiftc 2
+        ifeq ($(shell uname -s),Linux)
+        options += -Xswiftc -use-ld=lld
+        endif
+
+        .PHONY: build up test
+
+        build:
+        \tswift build $(options) --product \(name)
+
+        up: build
+        \texec .build/debug/\(name) up $(ARGS)
+
+        test:
+        \tswift test $(options) $(ARGS)
+
+        """
+    }
+
     private var dockerfile: String {
         var option = ""
         var copy = ""
@@ -200,8 +226,8 @@ struct ApplicationTemplate {
             \(copy)COPY Package.* ./
             # Silos need librdkafka 2.4 or later, because older versions busy-wait in transactions.
             RUN swift package resolve \\
-                && \(folder.shellQuoted)/scripts/setup \\
-                && pkg-config --atleast-version=2.4 rdkafka
+                && \(folder.shellQuoted)/scripts/setup --release \\
+                && \(folder.shellQuoted)/scripts/build-librdkafka /opt/librdkafka
             COPY . .
             RUN swift build -c release --static-swift-stdlib -Xswiftc -use-ld=lld --product \(name) \\
                 && install -s .build/release/\(name) /usr/local/bin/orchestra
@@ -281,8 +307,8 @@ struct ApplicationTemplate {
 /// The runtime stage of deploy/Dockerfile. A test checks that the two are identical.
 private let runtimeImage = #"""
     FROM debian:bookworm-slim
-    # Use the librdkafka that scripts/setup built, because Debian 12's version busy-waits in transactions.
-    COPY --from=build /usr/lib/*/librdkafka.so.1 /usr/local/lib/
+    # Use the librdkafka that scripts/build-librdkafka built, because Debian 12's version busy-waits in transactions.
+    COPY --from=build /opt/librdkafka/librdkafka.so.1 /usr/local/lib/
     RUN apt-get update \
         && apt-get install -y --no-install-recommends \
             ca-certificates curl libavro23 libcurl4 liblz4-1 libsasl2-2 libsqlite3-0 libssl3 libstdc++6 libzstd1 \
