@@ -150,7 +150,7 @@ struct PlanAndExecute {
         for task in tasks { results[task.id] = nil }
         var running: [String: AgentLimits] = [:]
         var ended: [String: Contribution] = [:]
-        var unreported: _ = tasks[...]
+        var unreported = tasks[...]
         var steering: String? = nil
         try await withThrowingTaskGroup(of: (String, Contribution).self) { group in
             while true {

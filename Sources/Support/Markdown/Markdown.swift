@@ -46,7 +46,7 @@ package enum Markdown {
     private static func children(of parent: OpaquePointer, depth: Int, _ urlBytes: inout Int) -> JSONValue? {
         guard depth <= maximumDepth else { return nil }
         var nodes: [JSONValue] = []
-        var next: _ = cmark_node_first_child(parent)
+        var next = cmark_node_first_child(parent)
         while let node = next {
             urlBytes += cmark_node_get_url(node).map { String(cString: $0).utf8.count } ?? 0
             guard urlBytes <= maximumURLBytes, let inner = children(of: node, depth: depth + 1, &urlBytes) else {

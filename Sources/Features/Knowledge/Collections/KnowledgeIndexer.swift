@@ -179,7 +179,7 @@ struct KnowledgeIndexer {
     }
 
     private func clean(_ removal: Removal?) async throws -> KnowledgeUpdate.Report {
-        var info: _ = try await info()
+        var info = try await info()
         var entries: [VectorListing.Entry] = []
         var cursor: String? = nil
         repeat {

@@ -96,7 +96,7 @@ extension WorkflowGrain {
     func signalledSteps(_ turn: Turn, limit: Int = .max) throws -> [(step: PendingStep, signal: UnreadSignal)] {
         guard !state.execution.unreadSignals.isEmpty else { return [] }
         var matches: [(PendingStep, UnreadSignal)] = []
-        var signals: _ = state.execution.unreadSignals
+        var signals = state.execution.unreadSignals
         for step in pendingSteps where step.kind == .signal {
             guard !signals.isEmpty, matches.count < limit else { break }
             let name = try stepRequest(of: step, turn)?.target
