@@ -161,6 +161,73 @@ extension TestCluster {
         #expect(try await chat.messages().last?.citations == [Citation(source: "notes.md", line: 3)])
     }
 
+    /// Consults the agent `a` until the id of the child workflow is free.
+    struct Persistent: Workflow {
+        func run(_ context: WorkflowContext) async throws -> String {
+            for attempt in 1...30 {
+                do {
+                    return try await context.consult("a", AgentRequest("task"), step: "ask \(attempt)").text
+                } catch let error as OrchestraError where error.code == .childWorkflowFailed {
+                    continue
+                }
+            }
+            return "No id was free."
+        }
+    }
+
+    /// Returns a cluster in which a user's conversations have the ids of the first children of `ticket`.
+    private func clusterWithOccupiedChildIDs() async throws -> TestCluster {
+        let persistent = Agent("persistent", workflow: Persistent.self) { _ in Persistent() }
+        let cluster = try await TestCluster(agents: [persistent, a], model: echo)
+        let ada = try cluster.client(as: Caller(user: "ada"))
+        for number in 0..<12 {
+            _ = try await ada.conversation("ticket.\(number)", with: "a").send("PRIVATE")
+        }
+        return cluster
+    }
+
+    /// Returns the client of a user who may not read the workflows of other users.
+    private func stranger(in cluster: TestCluster) -> OrchestraClient {
+        cluster.client.acting(as: Caller(user: "mallory").changing { $0.isDirect = true }, in: nil)
+    }
+
+    @Test(arguments: [false, true])
+    func listenerIgnoresAConversationThatHasAMembersID(mayReadAll: Bool) async throws {
+        let cluster = try await clusterWithOccupiedChildIDs()
+        let client = mayReadAll ? cluster.client : stranger(in: cluster)
+        let events = EventTexts()
+        let answer = try await client.conversation("ticket", with: "persistent").send("task") { events.add($0) }
+        #expect(answer == "a(task)")
+        #expect(!events.text.contains("PRIVATE"))
+    }
+
+    @Test func exportIgnoresAConversationThatHasAMembersID() async throws {
+        let cluster = try await clusterWithOccupiedChildIDs()
+        _ = try await cluster.client.start(Conversation(with: "persistent", input: "task"), id: "ticket").result()
+        let responses = try await cluster.client.recordedRun(of: "ticket").responses.map(\.message.content)
+        #expect(responses.contains("a(task)"))
+        #expect(!responses.contains("a(PRIVATE)"))
+    }
+
+    @Test func readingATranscriptNeedsAccessToItsWorkflow() async throws {
+        let cluster = try await TestCluster(agents: [a], model: echo)
+        let chat = try await stranger(in: cluster).conversation("own", with: "a")
+        _ = try await chat.send("hello")
+        #expect(try await chat.messages().count == 2)
+
+        _ = try await cluster.client(as: Caller(user: "ada")).conversation("diary", with: "a").send("PRIVATE")
+        let diary = ConversationReference(id: "diary", cluster: stranger(in: cluster))
+        let error = await #expect(throws: OrchestraError.self) { try await diary.messages() }
+        #expect(error?.code == .notFound)
+    }
+
+    private final class EventTexts: Sendable {
+        private let texts = Mutex<[String]>([])
+        var text: String { texts.withLock { $0.joined(separator: "\n") } }
+
+        func add(_ event: ConversationEvent) { texts.withLock { $0.append("\(event)") } }
+    }
+
     private final class Events: Sendable {
         private let names = Mutex<[String]>([])
         var all: [String] { names.withLock { $0 } }
