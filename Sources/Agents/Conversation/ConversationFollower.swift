@@ -50,7 +50,7 @@ package struct ConversationFollower: Sendable {
         listener = try ConversationListener(
             cluster, id, until: .now + .days(3_650), includesReasoning: includesReasoning, onEvent: { _ in })
         first = position
-        // Reading a list does not run the workflow's access check, but this query does.
+        // The transcript of an unknown workflow is empty, but this query fails with `notFound`.
         _ = try await listener.workflow.query(GetStatus())
         guard position >= 0, position <= (try await listener.entryCount()) else {
             throw OrchestraError(

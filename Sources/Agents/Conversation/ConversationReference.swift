@@ -197,7 +197,7 @@ extension OrchestraClient {
     /// - Parameter id: The id of the conversation or the workflow.
     /// - Throws: `OrchestraError` with `notFound` if it does not exist or the caller may not read it.
     public func transcript(of id: String) async throws(OrchestraError) -> [ChatMessage] {
-        // Reading a list does not run the workflow's access check, but this query does.
+        // The transcript of an unknown workflow is empty, but this query fails with `notFound`.
         _ = try await grain(WorkflowGrain.self, key: id).query(GetStatus())
         return try await transcript(in: id).messages
     }

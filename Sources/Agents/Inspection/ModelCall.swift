@@ -83,7 +83,7 @@ extension OrchestraClient {
         of id: String, turns: Int = .max, largeMessageBytes: Int = TenantBlobs.maximumSize
     ) async throws(OrchestraError) -> RecordedTranscript {
         let workflow = try grain(WorkflowGrain.self, key: id)
-        // Reading a list does not run the workflow's access check, but this query does.
+        // The transcript of an unknown workflow is empty, but this query fails with `notFound`.
         _ = try await workflow.query(GetRunID())
         let count = try await workflow.elements(of: ConversationEntry.list, limit: 1).page.count
         var entries = try await conversationEntries(count, in: id)

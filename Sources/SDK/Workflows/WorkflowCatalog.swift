@@ -91,6 +91,7 @@ package final class WorkflowCatalog: Sendable {
         options.handlesPoisonMessages = true
         options.publishesToAllStreams = true
         options.additionalStreams = taskStreams
+        options.authorizeListRead = { grain, context in try WorkflowGrain.authorizeListRead(of: grain, context) }
         options.preferredExecutor = threads
         options.dependency = self
         var blobOptions = GrainOptions(essentialCommands: BlobRecord.essentialCommands.union([BlobUsage.Add.name]))

@@ -38,6 +38,14 @@ extension WorkflowGrain {
         }
     }
 
+    /// Checks that the caller may read a workflow's lists, such as its journal and its transcript.
+    static func authorizeListRead(of grain: any Grain, _ context: QueryContext) throws(OrchestraError) {
+        guard let workflow = grain as? WorkflowGrain else { throw WorkflowGrain.notFound(context.grain.key) }
+        // A deleted workflow reads as empty, like one that has not started, so that a listener can wait for the start.
+        guard !workflow.isVacant else { return }
+        try workflow.authorize(context.caller, to: .read, context.grain.key)
+    }
+
     /// Prevents users from directly starting, forking or resetting a non-public workflow, which would bypass its
     /// parent's checks and approvals.
     static func checkPublic(_ function: WorkflowFunction?, for caller: Caller) throws(OrchestraError) {

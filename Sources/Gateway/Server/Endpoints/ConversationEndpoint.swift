@@ -30,7 +30,7 @@ struct ConversationEndpoint: Sendable {
     func show(_ request: Request, _ context: Routes.Context) async throws -> Response {
         let id = try context.workflowID(isChange: false)
         let calls = calls.from(context)
-        // Reading a list does not run the workflow's access check, but this query does.
+        // The transcript of an unknown workflow is empty, but this query fails with `notFound`.
         _ = try await calls.status(of: id, timeout: admission.limits.callTimeout * 2)
         let (messages, usage, decisions) = try await calls.cluster.transcript(
             in: id, includesReasoning: request.uri.queryParameters["reasoning"] == "true",

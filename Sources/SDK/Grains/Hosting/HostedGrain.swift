@@ -40,6 +40,9 @@ package struct GrainOptions: Sendable {
     package var publishesToAllStreams = false
     /// The streams that the grain may publish to in addition to those that it declares.
     package var additionalStreams: [StreamDescription] = []
+    /// The check that runs before a user reads a page of one of the grain's lists. It throws to refuse the read. Reads
+    /// by application code, and reads of a grain that has no state, are not checked.
+    package var authorizeListRead: (@Sendable (any Grain, QueryContext) throws -> Void)?
     /// The executor for a small batch that has only turns of this grain type.
     package var preferredExecutor: (any TaskExecutor)?
     /// An object that the grain's turns can read through their environment.

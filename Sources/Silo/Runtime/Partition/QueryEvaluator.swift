@@ -13,7 +13,14 @@ struct QueryEvaluator: Sendable {
         _ live: (any Grain)?, _ lists: ListStore
     ) async -> Result<GrainCallReply?, OrchestraError> {
         let elements = record.flatMap { reading?.read(lists, request.grain, $0) } ?? []
-        if let reading, request.method == ReadElements.name { return reading.answer(record, elements) }
+        if let reading, request.method == ReadElements.name {
+            do {
+                if let record { try await authorizeListRead(request, kind: kind, record: record, live: live) }
+            } catch {
+                return .failure(.ofHandler(error, grain: request.grain))
+            }
+            return reading.answer(record, elements)
+        }
         let version = UInt64(clamping: record?.version ?? 0)
         do {
             let grain = if let record { try await decoded(request.grain, kind, record, live) } else { kind.initial() }
@@ -31,6 +38,18 @@ struct QueryEvaluator: Sendable {
         } catch {
             return .failure(.ofHandler(error, grain: request.grain))
         }
+    }
+
+    /// Runs the grain type's access check on the same state from which the list is read.
+    private func authorizeListRead(
+        _ request: GrainCallRequest, kind: any DurableKind, record: GrainStateRecord, live: (any Grain)?
+    ) async throws {
+        guard request.caller.isDirect, let authorize = kind.environment.options.authorizeListRead else { return }
+        let grain = try await decoded(request.grain, kind, record, live)
+        let context = QueryContext(
+            grain: request.grain, version: UInt64(clamping: record.version),
+            caller: request.caller.visiting(request.grain.key))
+        try authorize(grain, context)
     }
 
     private func decoded(
