@@ -35,9 +35,28 @@ struct ConversationListener: Sendable {
         self.onEvent = onEvent
     }
 
-    /// Returns a listener with the same settings for the conversation of a team member.
-    func listener(of id: String, onEvent: @escaping EventHandler) throws(OrchestraError) -> ConversationListener {
-        try ConversationListener(cluster, id, until: end, includesReasoning: includesReasoning, onEvent: onEvent)
+    /// Waits until a team member's conversation has started, and returns a listener for it with the same settings.
+    ///
+    /// - Returns: `nil` if the id belongs to a workflow that the team has not started.
+    func listener(ofMember id: String, onEvent: @escaping EventHandler) async throws(OrchestraError)
+        -> ConversationListener?
+    {
+        let member = try ConversationListener(
+            cluster, id, until: end, includesReasoning: includesReasoning, onEvent: onEvent)
+        var version: UInt64?
+        while true {
+            do throws(OrchestraError) {
+                let lineage = try await member.workflow.query(
+                    GetLineage(), timeout: min(end - .now, .seconds(30)), newerThan: version)
+                switch lineage.value {
+                case .child: return member
+                case .independent: return nil
+                case .vacant: version = lineage.version
+                }
+            } catch {
+                guard error.code == .deadlineExceeded, ContinuousClock.now < end, !Task.isCancelled else { throw error }
+            }
+        }
     }
 
     /// Subscribes to the token stream if there is an event handler. Call this method before sending the message.

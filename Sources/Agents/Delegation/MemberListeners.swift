@@ -36,7 +36,7 @@ final class MemberListeners {
             // The listener has its own task, because it continues after this call returns.
             running[member.workflowID] = Task { [parent, emit] in
                 // The member's message is in the team's transcript, so a failure here loses only its tokens.
-                let listener = try? parent.listener(of: member.workflowID) { event in
+                let listener = try? await parent.listener(ofMember: member.workflowID) { event in
                     if let event = member.forwarding(event) { await emit(event) }
                 }
                 _ = try? await listener?.answer(to: member.workflowID, from: firstEntry)

@@ -111,6 +111,8 @@ extension RecordedRun {
         for child in Set(history.steps.compactMap(\.child) + transcript.members.map(\.workflowID)).sorted()
         where child != id {
             do throws(OrchestraError) {
+                let lineage = try await cluster.grain(WorkflowGrain.self, key: child).query(GetLineage()).value
+                guard lineage == .child else { continue }
                 try await add(cluster.history(of: child), isRoot: false, cluster)
             } catch {
                 // A step that has failed or is pending may have no child workflow, and a child may have expired.

@@ -111,6 +111,7 @@ public struct WorkflowGrain: Grain {
             try grain.authorize(context.caller, to: .read, context.grain.key)
             return grain.state.runId
         }
+        Query(GetLineage.self) { grain, _, context in try grain.lineage(context) }
         Query(GetQueryValue.self) { grain, query, context in
             try grain.authorize(context.caller, to: .read, context.grain.key)
             return grain.state.queryValues[query.name]
