@@ -1,6 +1,6 @@
 import Foundation
 package import OrchestraCore
-import OrchestraGrains
+package import OrchestraGrains
 
 /// A blob store in a directory. Nodes on several machines need a network file system to share it.
 package struct DirectoryBlobStore: BlobStore {
@@ -10,7 +10,7 @@ package struct DirectoryBlobStore: BlobStore {
 
     package var description: String { root.path }
 
-    package func write(_ bytes: [UInt8], to key: String) async throws(OrchestraError) {
+    package func write(_ bytes: [UInt8], to key: ObjectKey) async throws(OrchestraError) {
         try await perform("write", key) { file in
             let directory = file.deletingLastPathComponent()
             try FileManager.default.createDirectory(
@@ -23,27 +23,31 @@ package struct DirectoryBlobStore: BlobStore {
         }
     }
 
-    package func read(_ key: String) async throws(OrchestraError) -> [UInt8]? {
+    package func read(_ key: ObjectKey) async throws(OrchestraError) -> [UInt8]? {
         try await perform("read", key) { file in
             do { return Array(try Data(contentsOf: file)) } catch CocoaError.fileReadNoSuchFile { return nil }
         }
     }
 
-    package func contains(_ key: String) async throws(OrchestraError) -> Bool {
+    package func contains(_ key: ObjectKey) async throws(OrchestraError) -> Bool {
         try await perform("find", key) { FileManager.default.fileExists(atPath: $0.path) }
     }
 
-    package func delete(_ key: String) async throws(OrchestraError) {
+    package func delete(_ key: ObjectKey) async throws(OrchestraError) {
         try await perform("delete", key) { file in
-            do { try FileManager.default.removeItem(at: file) } catch CocoaError.fileNoSuchFile {}
+            // `FileManager` would also remove a directory, with all blobs of a tenant.
+            let path = file.path
+            guard unlink(path) == 0 || errno == ENOENT else {
+                throw POSIXError(POSIXErrorCode(rawValue: errno) ?? .EIO)
+            }
         }
     }
 
     /// Runs a blocking file operation outside Swift's cooperative threads.
     private func perform<Value: Sendable>(
-        _ verb: String, _ key: String, _ body: @escaping @Sendable (URL) throws -> Value
+        _ verb: String, _ key: ObjectKey, _ body: @escaping @Sendable (URL) throws -> Value
     ) async throws(OrchestraError) -> Value {
-        let file = root.appending(path: key)
+        let file = root.appending(path: key.path)
         do {
             return try await withCheckedThrowingContinuation { continuation in
                 DispatchQueue.global().async { continuation.resume(with: Result { try body(file) }) }

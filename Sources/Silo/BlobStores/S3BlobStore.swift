@@ -1,6 +1,6 @@
 import Crypto
 package import OrchestraCore
-import OrchestraGrains
+package import OrchestraGrains
 import OrchestraHTTPClient
 
 /// A blob store in a bucket of Amazon S3 or a compatible server. libcurl signs the requests.
@@ -36,17 +36,17 @@ package struct S3BlobStore: BlobStore {
 
     package var description: String { Secrets.hidingCredentials(in: base) }
 
-    package func write(_ bytes: [UInt8], to key: String) async throws(OrchestraError) {
+    package func write(_ bytes: [UInt8], to key: ObjectKey) async throws(OrchestraError) {
         _ = try await send("PUT", key, body: bytes)
     }
 
-    package func read(_ key: String) async throws(OrchestraError) -> [UInt8]? { try await send("GET", key) }
-    package func contains(_ key: String) async throws(OrchestraError) -> Bool { try await send("HEAD", key) != nil }
-    package func delete(_ key: String) async throws(OrchestraError) { _ = try await send("DELETE", key) }
+    package func read(_ key: ObjectKey) async throws(OrchestraError) -> [UInt8]? { try await send("GET", key) }
+    package func contains(_ key: ObjectKey) async throws(OrchestraError) -> Bool { try await send("HEAD", key) != nil }
+    package func delete(_ key: ObjectKey) async throws(OrchestraError) { _ = try await send("DELETE", key) }
 
     /// Sends a request, and returns the response body or `nil` if the object does not exist.
-    private func send(_ method: String, _ key: String, body: [UInt8] = []) async throws(OrchestraError) -> [UInt8]? {
-        var request = HTTPRequest(method: method, url: base + key, body: body, timeout: .minutes(5))
+    private func send(_ method: String, _ key: ObjectKey, body: [UInt8] = []) async throws(OrchestraError) -> [UInt8]? {
+        var request = HTTPRequest(method: method, url: base + key.path, body: body, timeout: .minutes(5))
         // The server verifies the body against this digest.
         request.headers = [("x-amz-content-sha256", Hexadecimal.text(of: SHA256.hash(data: body)))]
         if method == "PUT" { request.headers.append(("Content-Type", "application/octet-stream")) }

@@ -1,6 +1,6 @@
 import Foundation
 package import OrchestraCore
-import OrchestraGrains
+package import OrchestraGrains
 
 /// The blob store of a program that is connected to the cluster, but is not one of its nodes.
 ///
@@ -12,29 +12,30 @@ package struct RelayedBlobStore: BlobStore {
 
     package var description: String { "the blob store of the silos" }
 
-    package func write(_ bytes: [UInt8], to key: String) async throws(OrchestraError) {
+    package func write(_ bytes: [UInt8], to key: ObjectKey) async throws(OrchestraError) {
         let transfer = UUID().uuidString
         for offset in stride(from: 0, to: max(bytes.count, 1), by: BlobTransfer.chunkSize) {
             let data = Data(bytes[offset..<min(offset + BlobTransfer.chunkSize, bytes.count)]).base64EncodedString()
-            _ = try await send(BlobTransfer.Write(key: key, size: bytes.count, offset: offset, data: data), transfer)
+            _ = try await send(
+                BlobTransfer.Write(key: key.path, size: bytes.count, offset: offset, data: data), transfer)
         }
     }
 
-    package func read(_ key: String) async throws(OrchestraError) -> [UInt8]? {
+    package func read(_ key: ObjectKey) async throws(OrchestraError) -> [UInt8]? {
         let transfer = UUID().uuidString
         var bytes: [UInt8] = []
-        while let chunk = try await send(BlobTransfer.Read(key: key, offset: bytes.count), transfer) {
+        while let chunk = try await send(BlobTransfer.Read(key: key.path, offset: bytes.count), transfer) {
             bytes += Data(base64Encoded: chunk.data) ?? Data()
             if chunk.isLast { return bytes }
         }
         return nil
     }
 
-    package func contains(_ key: String) async throws(OrchestraError) -> Bool {
-        try await send(BlobTransfer.Contains(key: key), UUID().uuidString)
+    package func contains(_ key: ObjectKey) async throws(OrchestraError) -> Bool {
+        try await send(BlobTransfer.Contains(key: key.path), UUID().uuidString)
     }
 
-    package func delete(_ key: String) async throws(OrchestraError) {
+    package func delete(_ key: ObjectKey) async throws(OrchestraError) {
         throw OrchestraError(.forbidden, "Only silos delete blobs.")
     }
 
@@ -123,8 +124,7 @@ struct BlobTransfer: InMemoryGrain {
     }
 
     private static func store(for key: String, _ turn: InMemoryTurn) throws(OrchestraError) -> any BlobStore {
-        // The key becomes part of a path, so it must not lead out of the store.
-        guard key.wholeMatch(of: /[a-z0-9_-]+\/[a-z0-9-]+/) != nil, let store = turn.cluster.blobStore else {
+        guard ObjectKey.namesBlob(key), let store = turn.cluster.blobStore else {
             throw OrchestraError(.invalidArgument, "The silo has no blob store, or the object key is invalid.")
         }
         return store
