@@ -154,14 +154,17 @@ final class BackupReader {
         }
     }
 
-    /// Reads a whole file and checks its digest.
+    /// Reads a whole file, and checks its digest, the keys of its blobs and the topics of its records.
     static func verify(path: String) throws -> BackupSummary {
         let reader = try BackupReader(path: path)
         var summary: BackupSummary?
+        var topics: Set<String> = []
         while let entries = try reader.nextBlock() {
+            for case .record(let record) in entries { topics.insert(record.topic) }
             if case .summary(let last)? = entries.last { summary = last }
         }
-        guard let summary else { throw reader.damaged }
+        // A restore checks that the listed topics are empty, so it must not write to any others.
+        guard let summary, topics.isSubset(of: summary.topics + [Topics.state]) else { throw reader.damaged }
         return summary
     }
 
@@ -206,7 +209,7 @@ final class BackupReader {
                     topic: text(0), partition: Int32(BackupFormat.number(in: fields[1] ?? [])), key: fields[2],
                     value: fields[3],
                     headers: headers))
-        case (1, 2): return .blob(key: text(0), contents: fields[1] ?? [])
+        case (1, 2) where ObjectKey.namesBlob(text(0)): return .blob(key: text(0), contents: fields[1] ?? [])
         case (2, 1):
             guard let summary = try? MessageCoding.decode(BackupSummary.self, from: fields[0] ?? []) else {
                 throw damaged
