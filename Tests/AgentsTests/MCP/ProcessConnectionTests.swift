@@ -40,6 +40,25 @@ import Testing
         #expect(try await ask(command) == "hello")
     }
 
+    /// The test runner has variables of its own, which stand for the worker's secrets.
+    @Test func serverInheritsOnlyBasicVariables() async throws {
+        let script = #"""
+            read question
+            printf '{"id":1,"result":"%s"}\n' "$(env | grep -o '^[A-Za-z0-9_]*=' | tr '=\n' '  ')"
+            read rest
+            """#
+        let answer = try await ask(script)
+        let names = Set((answer.stringValue ?? "").split(separator: " ").map { String($0) })
+        let basic: Set<String> = [
+            "HOME", "LANG", "LC_ALL", "LC_CTYPE", "LOGNAME", "PATH", "SHELL", "SSL_CERT_DIR", "SSL_CERT_FILE", "TERM",
+            "TMPDIR", "TZ", "USER",
+        ]
+        let setByShell: Set<String> = ["PWD", "OLDPWD", "SHLVL", "_"]
+        let unexpected = names.subtracting(basic).subtracting(setByShell)
+        #expect(names.contains("PATH"))
+        #expect(unexpected.isEmpty)
+    }
+
     @Test func reportsStandardErrorWhenServerExits() async throws {
         let error = await #expect(throws: OrchestraError.self) {
             try await ask("echo 'there is no such package' >&2; exit 3")
