@@ -1,7 +1,6 @@
 import Foundation
 import Logging
 import OrchestraCore
-import OrchestraModels
 import Subprocess
 import Synchronization
 
@@ -79,10 +78,7 @@ final class ProcessConnection: MCPConnection {
     }
 
     private func run(_ command: String) async {
-        // Do not pass the worker's secrets to the server.
-        let environment = ProcessInfo.processInfo.environment.filter { name, _ in
-            !ModelCatalog.keyVariables.contains(name) && !name.hasPrefix("ORCHESTRA_")
-        }
+        let environment = ServerEnvironment.variables(for: command, from: ProcessInfo.processInfo.environment)
         // Use a process group, so that the shell's child processes are terminated with it.
         var options = PlatformOptions()
         options.processGroupID = 0

@@ -302,7 +302,8 @@ public struct AgentTool: Sendable {
     /// Returns the tools of a Model Context Protocol (MCP) server.
     ///
     /// - Parameters:
-    ///   - server: The server's name. Workers read its address or command from the setting `agent.mcp.NAME`.
+    ///   - server: The server's name. Workers read its address or command from the setting `agent.mcp.NAME`. To pass
+    ///     one of the worker's environment variables, name it in the command, as in `TOKEN=$TOKEN server`.
     ///   - names: The tools to include. The default is all of the server's tools. To require approval for only some
     ///     tools, list the server twice. An entry that names a tool takes precedence over an entry for all tools.
     ///   - approval: The approval that each call requires. The default is none.

@@ -59,6 +59,13 @@ import Testing
         #expect(unexpected.isEmpty)
     }
 
+    @Test func serverReceivesTheVariablesThatItsCommandNames() {
+        let worker = ["PATH": "/bin", "TOKEN": "1", "TOKEN_2": "2", "URL": "3", "OTHER": "4"]
+        let command = "TOKEN_2=$TOKEN_2 server --url ${URL} --name OTHER $MISSING"
+        let variables = ServerEnvironment.variables(for: command, from: worker)
+        #expect(variables == ["PATH": "/bin", "TOKEN_2": "2", "URL": "3"])
+    }
+
     @Test func reportsStandardErrorWhenServerExits() async throws {
         let error = await #expect(throws: OrchestraError.self) {
             try await ask("echo 'there is no such package' >&2; exit 3")
