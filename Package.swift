@@ -395,8 +395,9 @@ let package = Package(
         tests(
             "OrchestraTestingTests",
             [
-                "OrchestraAgents", "OrchestraCore", "OrchestraGrains", "OrchestraKernel", "OrchestraModels",
-                "OrchestraSilo", "OrchestraTesting", "OrchestraWorkflows",
+                "OrchestraAgents", "OrchestraBackup", "OrchestraBlobStores", "OrchestraCore", "OrchestraGrains",
+                "OrchestraKafka", "OrchestraKernel", "OrchestraModels", "OrchestraSilo", "OrchestraTesting",
+                "OrchestraWorkflows",
             ]),
         tests(
             "AgentsTests",
