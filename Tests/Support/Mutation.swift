@@ -1,8 +1,8 @@
-import OrchestraCore
+package import OrchestraCore
 
 /// Applies random corruptions to valid data.
-enum Mutation {
-    static func apply(to valid: Bytes, _ random: inout SeededGenerator) -> Bytes {
+package enum Mutation {
+    package static func apply(to valid: Bytes, _ random: inout SeededGenerator) -> Bytes {
         var bytes = valid
         for _ in 0..<Int.random(in: 1...3, using: &random) {
             let offset = Int.random(in: 0...bytes.count, using: &random)

@@ -2,24 +2,24 @@ import Foundation
 import Synchronization
 
 /// A loopback HTTP server whose responses are scripted by the test, and may deliberately violate the protocol.
-final class ScriptedServer: Sendable {
-    struct Request: Sendable {
-        var method: String
-        var target: String
+package final class ScriptedServer: Sendable {
+    package struct Request: Sendable {
+        package var method: String
+        package var target: String
         /// The headers, keyed by lowercase name.
-        var headers: [String: String]
-        var body: [UInt8]
+        package var headers: [String: String]
+        package var body: [UInt8]
     }
 
     /// An accepted connection. Only the connection's own thread uses it.
-    final class Connection: Sendable {
+    package final class Connection: Sendable {
         fileprivate let socket: Int32
 
         fileprivate init(_ socket: Int32) { self.socket = socket }
 
         /// Sends bytes and returns whether all of them were written.
         @discardableResult
-        func send(_ bytes: [UInt8]) -> Bool {
+        package func send(_ bytes: [UInt8]) -> Bool {
             var sent = 0
             while sent < bytes.count {
                 let count = bytes[sent...].withUnsafeBytes {
@@ -32,15 +32,15 @@ final class ScriptedServer: Sendable {
         }
 
         @discardableResult
-        func send(_ text: String) -> Bool { send(Array(text.utf8)) }
+        package func send(_ text: String) -> Bool { send(Array(text.utf8)) }
 
         /// Sends a complete HTTP response.
-        func respond(_ status: Int = 200, headers: String = "", _ body: String = "") {
+        package func respond(_ status: Int = 200, headers: String = "", _ body: String = "") {
             send("HTTP/1.1 \(status) X\r\n\(headers)Content-Length: \(body.utf8.count)\r\n\r\n\(body)")
         }
 
         /// Waits until the peer has closed its end.
-        func awaitClose() {
+        package func awaitClose() {
             var buffer = [UInt8](repeating: 0, count: 1024)
             while recv(socket, &buffer, buffer.count, 0) > 0 {}
         }
@@ -53,7 +53,7 @@ final class ScriptedServer: Sendable {
         var isStopped = false
     }
 
-    let port: Int
+    package let port: Int
     private let listener: Int32
     private let counts = Mutex(Counts())
     private let handler: @Sendable (Request, Connection) -> Bool
@@ -62,9 +62,9 @@ final class ScriptedServer: Sendable {
     ///
     /// - Parameter handler: A closure that is called for each request on the connection's thread. It returns whether to
     ///   keep the connection open.
-    init(_ handler: @escaping @Sendable (Request, Connection) -> Bool) throws {
+    package init(_ handler: @escaping @Sendable (Request, Connection) -> Bool) throws {
         self.handler = handler
-        listener = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
+        listener = makeTCPSocket()
         var address = sockaddr_in()
         address.sin_family = sa_family_t(AF_INET)
         address.sin_addr.s_addr = UInt32(0x7f00_0001).bigEndian
@@ -80,11 +80,11 @@ final class ScriptedServer: Sendable {
         Thread { [self] in acceptConnections() }.start()
     }
 
-    var url: String { "http://127.0.0.1:\(port)" }
-    var connections: Int { counts.withLock { $0.connections } }
-    var requests: [Request] { counts.withLock { $0.requests } }
+    package var url: String { "http://127.0.0.1:\(port)" }
+    package var connections: Int { counts.withLock { $0.connections } }
+    package var requests: [Request] { counts.withLock { $0.requests } }
 
-    func stop() {
+    package func stop() {
         // Hold the lock to avoid shutting down a descriptor that its thread has closed and another server has reused.
         counts.withLock { counts in
             guard !counts.isStopped else { return }
@@ -153,20 +153,5 @@ final class ScriptedServer: Sendable {
             guard count > 0 else { return nil }
             buffer.append(contentsOf: chunk[..<count])
         }
-    }
-}
-
-/// Polls a condition until it is true, and throws if the timeout expires first.
-///
-/// - Parameter expectation: A description of the condition for the timeout error.
-func eventually(
-    _ expectation: String, timeout: Duration = .seconds(20), _ condition: () throws -> Bool
-) async throws {
-    let deadline = ContinuousClock.now.advanced(by: timeout)
-    while !(try condition()) {
-        guard ContinuousClock.now < deadline else {
-            throw Oracle.Failure(description: "Timed out after \(timeout) waiting until \(expectation).")
-        }
-        try await Task.sleep(for: .milliseconds(5))
     }
 }

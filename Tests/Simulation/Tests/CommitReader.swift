@@ -1,16 +1,9 @@
 import Foundation
+import OrchestraTestSupport
 
 /// Reads the current commit from the `.git` directory without running git.
 enum CommitReader {
-    static func head(above file: String) -> String? {
-        var folder = URL(filePath: file).deletingLastPathComponent()
-        while folder.path != "/" {
-            let git = folder.appending(path: ".git")
-            if FileManager.default.fileExists(atPath: git.path) { return head(of: git) }
-            folder.deleteLastPathComponent()
-        }
-        return nil
-    }
+    static var current: String? { head(of: projectRoot.appending(path: ".git")) }
 
     private static func head(of git: URL) -> String? {
         var folder = git

@@ -13,6 +13,6 @@ enum SimulationEnvironment {
     /// The commit of the working copy, read from the CI environment or from `.git`.
     static var commit: String {
         if let commit = getenv("GITHUB_SHA") ?? getenv("CI_COMMIT_SHA") { return String(cString: commit) }
-        return CommitReader.head(above: #filePath) ?? "unknown"
+        return CommitReader.current ?? "unknown"
     }
 }

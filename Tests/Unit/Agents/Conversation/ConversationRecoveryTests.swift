@@ -1,3 +1,4 @@
+import OrchestraTestSupport
 import OrchestraTesting
 import Testing
 
@@ -18,7 +19,7 @@ import Testing
 
         let providerName = "test"
         let defaultModel = "small"
-        let requests = RecordedValues<ChatRequest>()
+        let requests = Recorder<ChatRequest>()
         var overflow = Overflow.error
         var answer: @Sendable (ChatRequest) throws(ModelError) -> ChatMessage
 
@@ -40,7 +41,9 @@ import Testing
         }
 
         /// The text of the latest request, without the instructions.
-        var lastPrompt: String { requests.all.last?.messages.dropFirst().map(\.content).joined(separator: "|") ?? "" }
+        var lastPrompt: String {
+            requests.values.last?.messages.dropFirst().map(\.content).joined(separator: "|") ?? ""
+        }
     }
 
     struct Read: Tool {
@@ -66,17 +69,17 @@ import Testing
 
     @Test(arguments: [(SmallModel.Overflow.known, 1_500), (.error, 1_500), (.cutOff, 1_500), (.error, 2_000_000)])
     func compactsWithinOneToolLoop(_ overflow: SmallModel.Overflow, resultSize: Int) async throws {
-        let pages = RecordedValues<Int>()
+        let pages = Recorder<Int>()
         let count = resultSize > 2_000 ? 1 : 12
         let model = SmallModel(overflow: overflow) { request in
             #expect(request.messages.contains(.user("Read the book.")))
-            guard pages.all.count < count else { return .assistant("Done.") }
-            pages.append(pages.all.count)
-            return .calling("read", #"{"page":\#(pages.all.count),"size":\#(resultSize)}"#)
+            guard pages.values.count < count else { return .assistant("Done.") }
+            pages.append(pages.values.count)
+            return .calling("read", #"{"page":\#(pages.values.count),"size":\#(resultSize)}"#)
         }
         let chat = try await TestCluster(agents: [Self.desk], model: model).client.conversation("chat", with: "desk")
         #expect(try await chat.send("Read the book.") == "Done.")
-        #expect(model.lastPrompt.contains("A summary.") && model.requests.all.count < 40)
+        #expect(model.lastPrompt.contains("A summary.") && model.requests.values.count < 40)
     }
 
     @Test(arguments: [ModelError.Code.contentFiltered, .invalidRequest, .contextLengthExceeded, .badResponse])
@@ -95,9 +98,9 @@ import Testing
     }
 
     @Test func recoversIfTheProviderRefusesAnEarlierMessage() async throws {
-        let strictness = RecordedValues<Bool>()
+        let strictness = Recorder<Bool>()
         let model = ScriptedModel { request in
-            let isRefused = !strictness.all.isEmpty && request.messages.contains { $0.content.contains("poison") }
+            let isRefused = !strictness.values.isEmpty && request.messages.contains { $0.content.contains("poison") }
             guard !isRefused else { throw ModelError(.contentFiltered, "no") }
             return "Fine."
         }
@@ -143,7 +146,7 @@ import Testing
         let agent = Agent("desk", instructions: "Help.", model: "first", fallbacks: ["second", "third", "fourth"])
         let chat = try await TestCluster(agents: [agent], model: model).client.conversation("chat", with: "desk")
         #expect((try? await chat.send("Hello")) == (fallsBack ? "Fine." : nil))
-        #expect(model.requests.all.map(\.settings.model) == (fallsBack ? ["first", "second", "third"] : ["first"]))
+        #expect(model.requests.values.map(\.settings.model) == (fallsBack ? ["first", "second", "third"] : ["first"]))
     }
 
     @Test func sendsReasoningOnlyToListenersThatAskForIt() async throws {
@@ -152,14 +155,14 @@ import Testing
         let model = SmallModel { [thoughtful] _ in thoughtful }
         let chat = try await TestCluster(agents: [Self.desk], model: model).client.conversation("chat", with: "desk")
         for includesReasoning in [false, true] {
-            let events = RecordedValues<ConversationEvent>()
+            let events = Recorder<ConversationEvent>()
             #expect(try await chat.send("Well?", includesReasoning: includesReasoning) { events.append($0) } == "Yes.")
             let shown = includesReasoning ? ChatMessage(.assistant, parts: thoughtful.parts) : .assistant("Yes.")
             #expect(
-                events.all.dropFirst() == (includesReasoning ? [.reasoning("Hm.")] : []) + [
+                events.values.dropFirst() == (includesReasoning ? [.reasoning("Hm.")] : []) + [
                     .text("Yes."), .message(shown),
                 ])
         }
-        #expect(model.requests.all.last?.messages[2] == thoughtful, "The model gets its own data back.")
+        #expect(model.requests.values.last?.messages[2] == thoughtful, "The model gets its own data back.")
     }
 }

@@ -1,3 +1,4 @@
+import OrchestraTestSupport
 import OrchestraTesting
 import Testing
 
@@ -20,7 +21,7 @@ import Testing
         func run(_ context: ToolContext) async throws -> String { "paid \(cents)" }
     }
 
-    private let prompts = RecordedValues<String>()
+    private let prompts = Recorder<String>()
 
     /// Starts a conversation whose model pays if the message is JSON, and otherwise repeats the last message.
     private func start(_ middleware: Middleware...) async throws -> (TestCluster, ConversationReference) {
@@ -76,11 +77,11 @@ import Testing
                 return .change(request)
             }, .output("first") { text, _ in .change(text + "5") }, .output("second") { text, _ in .change(text + "6") }
         )
-        let texts = RecordedValues<String>()
+        let texts = Recorder<String>()
         let answer = try await chat.send(#"{"cents":card}"#) { if case .text(let text) = $0 { texts.append(text) } }
-        #expect(answer == "Got paid 123456" && texts.all == [answer], "Listeners get only checked text.")
+        #expect(answer == "Got paid 123456" && texts.values == [answer], "Listeners get only checked text.")
         _ = try await chat.send("more")
-        #expect(!prompts.all.joined().contains("card"), "No later request has the original input.")
+        #expect(!prompts.values.joined().contains("card"), "No later request has the original input.")
         let decisions = try await cluster.client.transcript(in: "chat").decisions.prefix(7)
         #expect(decisions.map(\.middleware) == ["input", "request", "call", "result", "request", "first", "second"])
     }
@@ -96,7 +97,7 @@ import Testing
             #expect(error?.message == "Unlucky." && error?.causeCode == .rejected)
         }
         #expect(try await chat.send("hello") == "Got hello")
-        if stage == .input { #expect(prompts.all == ["hello"]) }
+        if stage == .input { #expect(prompts.values == ["hello"]) }
         #expect(
             try await cluster.client.transcript(in: "chat").decisions.contains {
                 $0.decision == .rejected && $0.stage == stage
@@ -108,15 +109,15 @@ import Testing
     {
         let (cluster, chat) = try await start(
             Self.middleware(at: stage) { _ in .requireApproval(approvers: "lead", timeout: .hours(1)) })
-        let details = RecordedValues<String>()
+        let details = Recorder<String>()
         let answer = try? await chat.send(#"{"cents":7}"#) { event in
             guard case .approvalRequested(let request) = event else { return }
             details.append(request.details)
             try await cluster.client.submitApproval(request, Approval(isApproved: isApproved))
         }
         #expect((answer == "Got paid 7") == isApproved)
-        #expect(details.all.first?.contains("7") == true && details.all.count <= 2)
-        if isApproved { #expect(prompts.all.count == 2, "An approval repeats no model request.") }
+        #expect(details.values.first?.contains("7") == true && details.values.count <= 2)
+        if isApproved { #expect(prompts.values.count == 2, "An approval repeats no model request.") }
     }
 
     @Test(arguments: [true, false]) func checksArgumentsThatAnApproverHasEdited(isRequiredByTool: Bool) async throws {
@@ -156,7 +157,7 @@ import Testing
         #expect(
             try await cluster.client.start(Conversation(with: "desk", input: "c", history: history)).result() == "Got c"
         )
-        #expect(prompts.all == ["a|b|c"])
+        #expect(prompts.values == ["a|b|c"])
     }
 
     @Test func neverSendsInputThatAFailedMiddlewareHasNotSeen() async throws {
@@ -168,7 +169,7 @@ import Testing
         await #expect(throws: OrchestraError.self) { try await chat.send("attack") }
         #expect(try await chat.send("ping") == "pong")
         #expect(try await chat.send("hello") == "Got hello")
-        #expect(prompts.all.count == 1 && !prompts.all[0].contains("attack"))
+        #expect(prompts.values.count == 1 && !prompts.values[0].contains("attack"))
     }
 
     @Test(arguments: [

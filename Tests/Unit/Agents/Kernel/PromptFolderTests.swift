@@ -1,5 +1,6 @@
 import Foundation
 import OrchestraCore
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraAgents
@@ -8,19 +9,16 @@ import Testing
 
 @Suite("Prompt folders")
 struct PromptFolderTests {
-    static let repository = URL(filePath: #filePath)
-        .deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent()
-
     @Test("the built-in prompts equal the files in Prompts/")
     func embedded() throws {
         for prompt in EmbeddedPrompts.all {
-            let folder = Self.repository.appending(path: "Prompts/\(prompt.plugin)/\(prompt.function)")
+            let folder = projectRoot.appending(path: "Prompts/\(prompt.plugin)/\(prompt.function)")
             let skprompt = try String(contentsOf: folder.appending(path: "skprompt.txt"), encoding: .utf8)
             let configuration = try String(contentsOf: folder.appending(path: "config.json"), encoding: .utf8)
             #expect(skprompt == prompt.skprompt)
             #expect(configuration.trimmingWhiteSpace() == prompt.configuration.trimmingWhiteSpace())
         }
-        let files = try PromptFolder.plugins(in: Self.repository.appending(path: "Prompts").path)
+        let files = try PromptFolder.plugins(in: projectRoot.appending(path: "Prompts").path)
         #expect(
             Set(files.flatMap { plugin in plugin.functions.map { "\(plugin.name).\($0.name)" } })
                 == Set(EmbeddedPrompts.all.map { "\($0.plugin).\($0.function)" }))
@@ -131,9 +129,9 @@ struct PromptFolderTests {
     }
 
     private func withFolder(_ files: [String: String], _ body: (String) async throws -> Void) async throws {
-        let folder = FileManager.default.temporaryDirectory.appending(path: "prompts-\(UUID().uuidString)")
-        defer { try? FileManager.default.removeItem(at: folder) }
-        try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
+        let temporary = try TemporaryDirectory()
+        defer { withExtendedLifetime(temporary) {} }
+        let folder = temporary.url
         for (name, text) in files {
             let file = folder.appending(path: name)
             try FileManager.default.createDirectory(

@@ -1,3 +1,4 @@
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraAgents

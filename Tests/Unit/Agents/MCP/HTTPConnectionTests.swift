@@ -1,5 +1,6 @@
 import OrchestraCore
 import OrchestraHTTPClient
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraAgents

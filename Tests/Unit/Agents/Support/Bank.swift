@@ -105,11 +105,6 @@ enum Bank {
 }
 
 extension TestCluster {
-    /// Returns the client of a user of the tenant `acme`.
-    func user(_ name: String, in groups: Set<String> = [], canManage: Bool = false) throws -> OrchestraClient {
-        try client(as: Caller(tenant: "acme", user: name, groups: groups), canManage: canManage)
-    }
-
     func account(_ key: String) async throws -> Bank.Account {
         try await client.grain(Bank.Account.self, key: key).query(Bank.Account.Read()).value
     }
@@ -128,11 +123,4 @@ extension OrchestraClient {
     func askTeller(_ message: String, id: String? = nil) async throws -> WorkflowHandle<Conversation> {
         try await start(Conversation(with: "teller", input: message), id: id)
     }
-}
-
-func expectError(
-    _ code: OrchestraError.Code, sourceLocation: SourceLocation = #_sourceLocation, _ body: () async throws -> Void
-) async {
-    let error = await #expect(throws: OrchestraError.self, sourceLocation: sourceLocation) { try await body() }
-    #expect(error?.code == code, "\(String(describing: error))", sourceLocation: sourceLocation)
 }

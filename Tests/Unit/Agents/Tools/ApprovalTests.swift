@@ -1,3 +1,4 @@
+import OrchestraTestSupport
 import OrchestraTesting
 import Synchronization
 import Testing

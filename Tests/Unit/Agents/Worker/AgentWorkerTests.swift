@@ -3,6 +3,7 @@ import OrchestraAvro
 import OrchestraCore
 import OrchestraKafka
 import OrchestraRecords
+import OrchestraTestSupport
 import Synchronization
 import Testing
 
@@ -10,6 +11,7 @@ import Testing
 @testable import OrchestraAvroRegistry
 @testable import OrchestraKernel
 @testable import OrchestraModels
+@testable import OrchestraWorker
 
 /// Tests the worker with a real broker and schema registry.
 @Suite("The agent worker", .serialized, .timeLimit(.minutes(5)))
@@ -414,7 +416,7 @@ struct AgentWorkerTests {
     func throughput() async throws {
         try await WorkerCluster.with { cluster in
             let count = 3000
-            let input = SummarizerTests.article
+            let input = sampleArticle
             try await cluster.withWorker(cluster.configuration(), [.summarizer]) { _ in
                 let started = ContinuousClock.now
                 try await cluster.send((0..<count).map { cluster.task("w\($0)", agent: "summarizer", input: input) })

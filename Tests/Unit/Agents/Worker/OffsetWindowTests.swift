@@ -4,6 +4,7 @@ import Testing
 @testable import OrchestraAgents
 @testable import OrchestraKernel
 @testable import OrchestraModels
+@testable import OrchestraWorker
 
 @Suite("The offset window")
 struct OffsetWindowTests {

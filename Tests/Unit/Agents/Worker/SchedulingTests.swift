@@ -4,6 +4,7 @@ import OrchestraRecords
 import Testing
 
 @testable import OrchestraAgents
+@testable import OrchestraWorker
 
 @Suite("The worker's scheduling rules")
 struct SchedulingTests {

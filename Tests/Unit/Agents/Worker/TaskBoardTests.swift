@@ -6,6 +6,7 @@ import Testing
 @testable import OrchestraAgents
 @testable import OrchestraKernel
 @testable import OrchestraModels
+@testable import OrchestraWorker
 
 @Suite("The task board")
 struct TaskBoardTests {

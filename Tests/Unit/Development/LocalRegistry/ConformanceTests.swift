@@ -1,18 +1,16 @@
 import Foundation
+import OrchestraTestSupport
 import Testing
 
 /// Runs `Tests/Conformance/registry_conformance.py` against an in-process registry. The script uses Confluent's client.
 @Suite(.timeLimit(.minutes(5))) struct ConformanceTests {
-    private static let projectFolder = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
-        .deletingLastPathComponent().deletingLastPathComponent()
-
     @Test("passes the conformance checks with Confluent's client")
     func confluentClient() async throws {
-        let python = Self.projectFolder.appendingPathComponent(".venv/bin/python")
+        let python = projectRoot.appendingPathComponent(".venv/bin/python")
         try #require(
             FileManager.default.isExecutableFile(atPath: python.path),
             "\(python.path) is missing. Run scripts/setup --tests to install Confluent's client.")
-        try await RunningRegistry.withFolder { folder in
+        try await withTemporaryDirectory { folder in
             try await RunningRegistry.run(in: folder) { client in
                 let report = folder.appendingPathComponent("report")
                 let status = try await run(
@@ -32,7 +30,7 @@ import Testing
         let process = Process()
         process.executableURL = program
         process.arguments = arguments
-        process.currentDirectoryURL = Self.projectFolder
+        process.currentDirectoryURL = projectRoot
         process.standardOutput = file
         process.standardError = file
         return try await withCheckedThrowingContinuation { continuation in

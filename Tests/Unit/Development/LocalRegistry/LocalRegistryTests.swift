@@ -1,6 +1,7 @@
 import Foundation
 import GRDB
 import Logging
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraLocalRegistry
@@ -13,7 +14,7 @@ struct LocalRegistryTests {
 
     @Test("schemas, versions, settings and the ID sequence survive a restart")
     func restart() async throws {
-        try await RunningRegistry.withFolder { folder in
+        try await withTemporaryDirectory { folder in
             try await RunningRegistry.run(in: folder) { client in
                 let registered = try await client.call("POST", "/subjects/s/versions", ["schema": Self.schema])
                 #expect(registered.status == 200)
@@ -40,7 +41,7 @@ struct LocalRegistryTests {
             ("Host", "localhost:8081", 200), ("Host", "host.docker.internal:8081", 200),
         ])
     func validatesOriginAndHost(header: String, value: String, status: Int) async throws {
-        try await RunningRegistry.withFolder { folder in
+        try await withTemporaryDirectory { folder in
             try await RunningRegistry.run(in: folder) { client in
                 let response = try await client.call(
                     "POST", "/subjects/s/versions", ["schema": Self.schema], headers: [(header, value)])
@@ -53,7 +54,7 @@ struct LocalRegistryTests {
 
     @Test("an ID is not reused after a permanent delete")
     func idsAreNotReused() async throws {
-        try await RunningRegistry.withFolder { folder in
+        try await withTemporaryDirectory { folder in
             try await RunningRegistry.run(in: folder) { client in
                 _ = try await client.call("POST", "/subjects/s/versions", ["schema": Self.schema])
                 _ = try await client.call("DELETE", "/subjects/s")
@@ -69,7 +70,7 @@ struct LocalRegistryTests {
 
     @Test("errors use Confluent's error codes")
     func errors() async throws {
-        try await RunningRegistry.withFolder { folder in
+        try await withTemporaryDirectory { folder in
             try await RunningRegistry.run(in: folder) { client in
                 _ = try await client.call("POST", "/subjects/s/versions", ["schema": Self.schema])
                 let incompatible = Self.schema.replacing("string", with: "int")
@@ -97,7 +98,7 @@ struct LocalRegistryTests {
 
     @Test("rejects unsupported media types")
     func mediaTypes() async throws {
-        try await RunningRegistry.withFolder { folder in
+        try await withTemporaryDirectory { folder in
             try await RunningRegistry.run(in: folder) { client in
                 let body = ["schema": Self.schema]
                 let form = try await client.call(
@@ -115,12 +116,12 @@ struct LocalRegistryTests {
 
     @Test("boundPort() throws if the port is already in use")
     func portInUse() async throws {
-        try await RunningRegistry.withFolder { folder in
+        try await withTemporaryDirectory { folder in
             try await RunningRegistry.run(in: folder) { client in
                 let database = try DatabasePool(path: folder.appendingPathComponent("second.sqlite").path)
                 let second = try LocalRegistry(
                     database: database, host: "127.0.0.1", port: client.port,
-                    logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
+                    logger: quiet)
                 async let port = second.boundPort()
                 await #expect(throws: (any Error).self) { try await second.run() }
                 do {

@@ -1,5 +1,6 @@
 import Foundation
 import GRDB
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraLocalRegistry
@@ -12,7 +13,7 @@ import Testing
 
     @Test("rejects new schemas after an import exhausts the IDs or version numbers")
     func exhaustedIDsAndVersions() async throws {
-        try await RunningRegistry.withFolder { folder in
+        try await withTemporaryDirectory { folder in
             try await RunningRegistry.run(in: folder) { client in
                 _ = try await client.call("PUT", "/mode/s", ["mode": "IMPORT"])
                 let path = "/subjects/s/versions"
@@ -36,7 +37,7 @@ import Testing
 
     @Test("an import can reuse the ID of a permanently deleted schema")
     func freedID() async throws {
-        try await RunningRegistry.withFolder { folder in
+        try await withTemporaryDirectory { folder in
             try await RunningRegistry.run(in: folder) { client in
                 let a = record("A", #"{"name":"x","type":"int"}"#)
                 _ = try await client.call("POST", "/subjects/s/versions", ["schema": a])
@@ -55,7 +56,7 @@ import Testing
     @Test("migrates a database with the first table layout")
     func migration() async throws {
         let original = #"{"name": "R", "type": "record", "fields": [{"name": "a", "type": "int"}]}"#
-        try await RunningRegistry.withFolder { folder in
+        try await withTemporaryDirectory { folder in
             let path = folder.appendingPathComponent("registry.sqlite").path
             let database = try DatabasePool(path: path)
             try RegistryTables.migrator.migrate(database, upTo: "registry-1")

@@ -3,6 +3,7 @@ import GRDB
 import Logging
 import OrchestraHTTPClient
 import OrchestraLocalRegistry
+import OrchestraTestSupport
 import ServiceLifecycle
 
 /// Runs an in-process registry that tests call over a real socket.
@@ -41,7 +42,7 @@ enum RunningRegistry {
         let database = try DatabasePool(path: folder.appendingPathComponent("registry.sqlite").path)
         let registry = try LocalRegistry(
             database: database, host: "127.0.0.1", port: 0,
-            logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
+            logger: quiet)
         let services = ServiceGroup(
             configuration: ServiceGroupConfiguration(services: [registry], logger: Logger(label: "test")))
         try await withThrowingTaskGroup(of: Void.self) { group in
@@ -59,12 +60,5 @@ enum RunningRegistry {
             try await group.waitForAll()
         }
         try database.close()
-    }
-
-    static func withFolder(_ body: (URL) async throws -> Void) async throws {
-        let folder = FileManager.default.temporaryDirectory.appendingPathComponent("registry-\(UUID().uuidString)")
-        try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
-        defer { try? FileManager.default.removeItem(at: folder) }
-        try await body(folder)
     }
 }

@@ -1,8 +1,8 @@
 import Foundation
-import OrchestraCertificates
 import OrchestraCore
 import OrchestraRecords
 import OrchestraTLS
+import OrchestraTestSupport
 import OrchestraTransport
 import Synchronization
 import Testing
@@ -218,9 +218,9 @@ import Testing
         first: (URL) throws -> Certificates.Files = Certificates.cluster,
         _ body: (_ port: Int, _ client: TLSContext, _ renew: () throws -> Void) async throws -> Void
     ) async throws {
-        let folder = FileManager.default.temporaryDirectory.appending(path: "https-\(UUID().uuidString)")
-        try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
-        defer { try? FileManager.default.removeItem(at: folder) }
+        let temporary = try TemporaryDirectory()
+        defer { withExtendedLifetime(temporary) {} }
+        let folder = temporary.url
         let shown = try first(folder)
         let valid = try Certificates.cluster(in: folder)
         let client = try TLSContext(

@@ -1,6 +1,7 @@
 import Crypto
 import Logging
 import OrchestraRecords
+import OrchestraTestSupport
 import OrchestraTransport
 import Synchronization
 import Testing

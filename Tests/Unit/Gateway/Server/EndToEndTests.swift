@@ -3,10 +3,9 @@ import OrchestraAvro
 import OrchestraCore
 import OrchestraHTTPClient
 import OrchestraKafka
-import OrchestraLocalBroker
-import OrchestraLocalRegistry
 import OrchestraRecords
 import OrchestraSilo
+import OrchestraTestSupport
 import OrchestraTransport
 import ServiceLifecycle
 import Testing
@@ -168,20 +167,11 @@ import Testing
     }
 
     private func withCluster(_ body: (Cluster) async throws -> Void) async throws {
-        let directory = FileManager.default.temporaryDirectory.appending(path: "gateway-\(UUID().uuidString)")
-        try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
-        defer { try? FileManager.default.removeItem(at: directory) }
-        let broker = try LocalBroker(LocalBrokerConfiguration(dataDirectory: directory.path), logger: quiet)
-        let registry = try LocalRegistry(database: broker.database, host: "127.0.0.1", port: 0, logger: quiet)
-        try await whileRunning(broker) {
-            try await whileRunning(registry) {
-                let kafka = KafkaConfiguration(
-                    bootstrapServers: "127.0.0.1:\(try await broker.boundPort())", clientID: "test")
+        try await withTemporaryDirectory { directory in
+            try await LocalServers.run(in: directory.path) { servers in
                 let http = HTTPClient()
-                let codec = RecordCodec(
-                    registry: SchemaRegistryClient(
-                        .init(url: "http://127.0.0.1:\(try await registry.boundPort())"), http: http))
-                try await withNodes(kafka, codec, body)
+                let codec = RecordCodec(registry: SchemaRegistryClient(url: servers.registryURL, http: http))
+                try await withNodes(servers.kafka, codec, body)
                 await http.close()
             }
         }
@@ -210,7 +200,7 @@ import Testing
             codec: codec, calls: calls, workflows: [Summarize.self], logger: quiet)
         let gatewayGroup = ServiceGroup(services: [calls, gateway], logger: quiet)
         let gateways = Task { try await gatewayGroup.run() }
-        try await eventually("the gateway is ready", timeout: .seconds(60)) { await silo.isReady && gateway.isReady }
+        try await eventually("the gateway is ready") { await silo.isReady && gateway.isReady }
         let result: Result<Void, any Error>
         do {
             result = .success(

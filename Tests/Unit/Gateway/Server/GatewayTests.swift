@@ -2,6 +2,7 @@ import Logging
 import OrchestraCore
 import OrchestraKafka
 import OrchestraSilo
+import OrchestraTestSupport
 import ServiceLifecycle
 import Synchronization
 import Testing

@@ -4,9 +4,9 @@ import OrchestraCore
 import OrchestraHTTPClient
 import OrchestraKafka
 import OrchestraLocalBroker
-import OrchestraLocalRegistry
 import OrchestraRecords
 import OrchestraSilo
+import OrchestraTestSupport
 import Synchronization
 import Testing
 
@@ -36,9 +36,9 @@ import Testing
 
     /// Uses a real broker, which first restarts quickly, then stays down for longer, and finally recovers.
     @Test func toleratesShortOutageAndReportsLongOutage() async throws {
-        let directory = FileManager.default.temporaryDirectory.appending(path: "gateway-\(UUID().uuidString)")
-        try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
-        defer { try? FileManager.default.removeItem(at: directory) }
+        let temporary = try TemporaryDirectory()
+        defer { withExtendedLifetime(temporary) {} }
+        let directory = temporary.url
         let http = HTTPClient()
         let (gateway, producer, brokerPort) = try await start(directory, http)
         let running = Task { try await gateway.run() }
@@ -73,28 +73,22 @@ import Testing
 
     /// Creates a gateway, registers its schema and creates its topic. The broker and the registry then stop.
     private func start(_ directory: URL, _ http: HTTPClient) async throws -> (Gateway, Producer, brokerPort: Int) {
-        let broker = try LocalBroker(LocalBrokerConfiguration(dataDirectory: directory.path), logger: quiet)
-        let registry = try LocalRegistry(database: broker.database, host: "127.0.0.1", port: 0, logger: quiet)
-        return try await whileRunning(broker) {
-            try await whileRunning(registry) {
-                let port = try await broker.boundPort()
-                let kafka = KafkaConfiguration(bootstrapServers: "127.0.0.1:\(port)", clientID: "test")
-                let admin = try Admin(kafka, logger: quiet)
-                try await admin.create(
-                    [TopicSpecification(name: Topics.workflowStartEvents, partitions: 4)], timeout: .seconds(10))
-                await admin.close()
-                let url = "http://127.0.0.1:\(try await registry.boundPort())"
-                let codec = RecordCodec(registry: SchemaRegistryClient(url: url, http: http))
-                try await codec.register(WorkflowStartEvent.self, subject: "\(Topics.workflowStartEvents)-value")
-                let producer = try Producer(kafka, logger: quiet)
-                var limits = GatewayLimits()
-                limits.brokerSilence = .seconds(3)
-                let gateway = Gateway(
-                    GatewayConfiguration(port: 0, nodeID: "gateway-1", partitionCount: 4, kafka: kafka, limits: limits),
-                    producer: producer, codec: codec, calls: ScriptedCluster(), workflows: [Summarize.self],
-                    logger: quiet)
-                return (gateway, producer, port)
-            }
+        try await LocalServers.run(in: directory.path) { servers in
+            let kafka = servers.kafka
+            let admin = try Admin(kafka, logger: quiet)
+            try await admin.create(
+                [TopicSpecification(name: Topics.workflowStartEvents, partitions: 4)], timeout: .seconds(10))
+            await admin.close()
+            let codec = RecordCodec(registry: SchemaRegistryClient(url: servers.registryURL, http: http))
+            try await codec.register(WorkflowStartEvent.self, subject: "\(Topics.workflowStartEvents)-value")
+            let producer = try Producer(kafka, logger: quiet)
+            var limits = GatewayLimits()
+            limits.brokerSilence = .seconds(3)
+            let gateway = Gateway(
+                GatewayConfiguration(port: 0, nodeID: "gateway-1", partitionCount: 4, kafka: kafka, limits: limits),
+                producer: producer, codec: codec, calls: ScriptedCluster(), workflows: [Summarize.self],
+                logger: quiet)
+            return (gateway, producer, servers.brokerPort)
         }
     }
 }

@@ -4,6 +4,7 @@ import Hummingbird
 import NIOCore
 import NIOEmbedded
 import OrchestraKafka
+import OrchestraTestSupport
 import Synchronization
 
 @testable import OrchestraGateway
@@ -49,7 +50,7 @@ enum Route: Error, Hashable {
         } catch let route as Route {
             return route
         }
-        throw TimedOut(what: "an endpoint for \(path)")
+        throw TestFailure("There is no endpoint for \(path)")
     }
 
     private struct StopsBeforeTheEndpoint: RouterMiddleware {

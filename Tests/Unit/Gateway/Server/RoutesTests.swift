@@ -1,5 +1,6 @@
 import Hummingbird
 import OrchestraCore
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraGateway

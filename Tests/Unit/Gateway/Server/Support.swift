@@ -5,6 +5,7 @@ import NIOPosix
 import OrchestraKafka
 import OrchestraRecords
 import OrchestraTLS
+import OrchestraTestSupport
 import ServiceLifecycle
 import Synchronization
 import Testing
@@ -163,12 +164,6 @@ final class ScriptedCluster: StartEventSink, GrainCallHandler {
     }
 }
 
-let quiet: Logger = {
-    var logger = Logger(label: "test")
-    logger.logLevel = .critical
-    return logger
-}()
-
 /// Collects log output.
 final class CollectedLogs: Sendable {
     private struct Handler: LogHandler {
@@ -216,30 +211,6 @@ func withGateway<R>(
         siloUnavailableReason: siloUnavailableReason, logger: logger)
     return try await whileRunning(gateway) { try await body(cluster, gateway.boundPort()) }
 }
-
-func whileRunning<R>(_ service: any Service, _ body: () async throws -> R) async throws -> R {
-    let task = Task { try await service.run() }
-    let result: Result<R, any Error>
-    do { result = .success(try await body()) } catch { result = .failure(error) }
-    task.cancel()
-    _ = await task.result
-    return try result.get()
-}
-
-func eventually(
-    _ what: String, timeout limit: Duration = .seconds(20), sourceLocation: SourceLocation = #_sourceLocation,
-    _ condition: () async throws -> Bool
-) async throws {
-    let end = ContinuousClock.now + limit
-    while ContinuousClock.now < end {
-        if try await condition() { return }
-        try await Task.sleep(for: .milliseconds(5))
-    }
-    Issue.record("Timed out after \(limit) waiting for: \(what)", sourceLocation: sourceLocation)
-    throw TimedOut(what: what)
-}
-
-struct TimedOut: Error { var what: String }
 
 /// An HTTP/1.1 connection that sends and receives raw bytes.
 final class RawConnection: Sendable {
@@ -365,7 +336,7 @@ enum SlowReader {
 
     /// Requests a path, and returns the number of bytes received until the response or the connection ended.
     static func read(_ path: String, from port: Int, after delay: Duration) async throws -> Int {
-        let file = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
+        let file = makeTCPSocket()
         var bufferSize = Int32(32 << 10)
         var address = sockaddr_in()
         setsockopt(file, SOL_SOCKET, SO_RCVBUF, &bufferSize, 4)
@@ -388,7 +359,7 @@ enum SlowReader {
                     guard part > 0 else { break }
                     count += part
                 }
-                Glibc.close(file)
+                close(file)
                 continuation.resume(returning: count)
             }
         }

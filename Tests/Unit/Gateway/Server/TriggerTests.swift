@@ -1,5 +1,6 @@
 import OrchestraCore
 import OrchestraRecords
+import OrchestraTestSupport
 import Synchronization
 import Testing
 

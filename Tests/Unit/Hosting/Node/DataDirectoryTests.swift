@@ -1,6 +1,7 @@
 import Foundation
 import Orchestra
 import OrchestraCore
+import OrchestraTestSupport
 import OrchestraTransport
 import Testing
 
@@ -155,7 +156,7 @@ import Testing
         let other = try PortReservation.reserveFree(host: "127.0.0.1")
         #expect(reservation.address != other.address)
         // Bind with SO_REUSEADDR, as Orchestra's servers do.
-        let server = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
+        let server = makeTCPSocket()
         defer { close(server) }
         var yes: Int32 = 1
         setsockopt(server, SOL_SOCKET, SO_REUSEADDR, &yes, socklen_t(MemoryLayout<Int32>.size))

@@ -4,6 +4,7 @@ import Orchestra
 import OrchestraCore
 import OrchestraGateway
 import OrchestraSilo
+import OrchestraTestSupport
 import OrchestraTransport
 import Testing
 

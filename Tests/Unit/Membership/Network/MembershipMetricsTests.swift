@@ -2,6 +2,7 @@ import CoreMetrics
 import MetricsTestKit
 import OrchestraCore
 import OrchestraMembership
+import OrchestraTestSupport
 import OrchestraTransport
 import Testing
 

@@ -2,6 +2,7 @@ import NIOCore
 import OrchestraCore
 import OrchestraMembership
 import OrchestraMembershipNetwork
+import OrchestraTestSupport
 import OrchestraTransport
 import Testing
 

@@ -6,7 +6,6 @@ import OrchestraMembershipNetwork
 import OrchestraTransport
 import ServiceLifecycle
 import Synchronization
-import Testing
 
 /// An in-process node that uses real sockets.
 final class Node: Sendable {
@@ -87,22 +86,5 @@ final class LogLines: Sendable {
             let fields = (event.metadata ?? [:]).map { "\($0)=\($1)" }.sorted().joined(separator: " ")
             log.lines.withLock { $0.append("\(event.level) \(event.message) \(fields)") }
         }
-    }
-}
-
-struct ConditionTimeout: Error, CustomStringConvertible {
-    let description: String
-}
-
-/// Waits until a condition holds.
-func eventually(
-    _ what: String, timeout limit: Duration = .seconds(20), _ condition: () async throws -> Bool
-) async throws {
-    let deadline = ContinuousClock.now + limit
-    while try await !condition() {
-        guard ContinuousClock.now < deadline else {
-            throw ConditionTimeout(description: "Timed out after \(limit) waiting for: \(what)")
-        }
-        try await Task.sleep(for: .milliseconds(10))
     }
 }

@@ -1,4 +1,5 @@
 import Foundation
+import OrchestraTestSupport
 import OrchestraTesting
 import Testing
 
@@ -220,8 +221,9 @@ import Testing
 
     /// An application's agents run unmodified, even though their MCP servers are not available.
     @Test func agentsLoadPromptsAndRunWithoutMCPServers() async throws {
-        let folder = FileManager.default.temporaryDirectory.appending(path: "prompts-\(UUID())")
-        defer { try? FileManager.default.removeItem(at: folder) }
+        let temporary = try TemporaryDirectory()
+        defer { withExtendedLifetime(temporary) {} }
+        let folder = temporary.url
         let prompt = folder.appending(path: "Mail/Answer")
         try FileManager.default.createDirectory(at: prompt, withIntermediateDirectories: true)
         try Data("Answer this mail: {{$input}}".utf8).write(to: prompt.appending(path: "skprompt.txt"))

@@ -5,6 +5,7 @@ import OrchestraKafka
 import OrchestraPlacement
 import OrchestraRecords
 import OrchestraSilo
+import OrchestraTestSupport
 import OrchestraTesting
 import Testing
 
@@ -173,7 +174,7 @@ import Testing
                         await silo.waitUntilReady()
                         // Each silo leaves after its share of the events. The last one stays until the end.
                         let goal: Int = round == rounds ? count : count * round / (rounds + 1)
-                        try await eventually("\(goal) events are processed", timeout: .seconds(60)) {
+                        try await eventually("\(goal) events are processed") {
                             let total = await total(keys, silo)
                             taken.use { $0 = max($0, total) }
                             return total >= goal
@@ -185,7 +186,7 @@ import Testing
                     tasks.addTask { try await sendReceipts(count, keys: keys, cluster) }
                 }
                 // Start the next silo while this one is still processing events.
-                try await eventually("the earlier silos' events are processed", timeout: .seconds(60)) {
+                try await eventually("the earlier silos' events are processed") {
                     taken.value >= count * (round - 1) / (rounds + 1)
                 }
             }

@@ -1,6 +1,7 @@
 import Logging
 import OrchestraKafka
 import OrchestraRecords
+import OrchestraTestSupport
 import OrchestraTesting
 import Testing
 

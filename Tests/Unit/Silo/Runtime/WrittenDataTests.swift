@@ -7,12 +7,13 @@ import OrchestraKafka
 import OrchestraPlacement
 import OrchestraRecords
 import OrchestraSilo
+import OrchestraTestSupport
 import OrchestraTesting
 import Testing
 
 /// Replays recorded data, so that a change to a stored format cannot go unnoticed.
 ///
-/// `Tests/SiloTests/WrittenData/<version>.tar.gz` is a packed data folder of the local broker. To record another one,
+/// `Tests/Unit/Silo/Runtime/WrittenData/<version>.tar.gz` is a packed data folder of the local broker. To record another one,
 /// run `WRITE_DATA=<folder> swift test --filter WrittenDataTests.write` and pack the folder's contents.
 @Suite(.serialized, .timeLimit(.minutes(2))) struct WrittenDataTests {
     /// The time at which the data was written, according to the silo's clock.
@@ -90,11 +91,10 @@ import Testing
 
     /// Unpacks a version's data folder and passes its path to `body`.
     private func withData(of version: String, _ body: (String) async throws -> Void) async throws {
-        let packed = URL(filePath: #filePath).deletingLastPathComponent().appending(
-            path: "WrittenData/\(version).tar.gz")
-        let folder = FileManager.default.temporaryDirectory.appending(path: "orchestra-data-\(UUID().uuidString)")
-        try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
-        defer { try? FileManager.default.removeItem(at: folder) }
+        let packed = projectRoot.appending(path: "Tests/Unit/Silo/Runtime/WrittenData/\(version).tar.gz")
+        let temporary = try TemporaryDirectory()
+        defer { withExtendedLifetime(temporary) {} }
+        let folder = temporary.url
         let tar = Process()
         tar.executableURL = URL(filePath: "/usr/bin/env")
         tar.arguments = ["tar", "-xzf", packed.path, "-C", folder.path]

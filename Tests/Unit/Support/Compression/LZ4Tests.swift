@@ -1,5 +1,6 @@
 import OrchestraCompression
 import OrchestraCore
+import OrchestraTestSupport
 import Testing
 
 @Suite struct LZ4Tests {

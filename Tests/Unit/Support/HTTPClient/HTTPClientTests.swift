@@ -1,4 +1,5 @@
 import Foundation
+import OrchestraTestSupport
 import Synchronization
 import Testing
 

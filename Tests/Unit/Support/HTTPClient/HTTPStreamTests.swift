@@ -1,5 +1,6 @@
 import Foundation
 import OrchestraHTTPClient
+import OrchestraTestSupport
 import Synchronization
 import Testing
 

@@ -1,5 +1,6 @@
 import OrchestraCore
 import OrchestraKafka
+import OrchestraTestSupport
 import Testing
 
 /// Tests that need a real broker: transaction visibility, fencing, restarts and rebalances.
@@ -262,7 +263,7 @@ struct BrokerTests {
                 let second = try GroupConsumer(
                     configuration, groupID: "g", topics: ["t"], sessionTimeout: .seconds(6), logger: quiet)
                 group.addTask { await log.follow("second", second) }
-                try await eventually("each member owns two partitions", within: .seconds(20)) {
+                try await eventually("each member owns two partitions") {
                     let counts = await (log.owned("first"), log.owned("second"))
                     return counts == (2, 2)
                 }
@@ -271,7 +272,7 @@ struct BrokerTests {
                 try await eventually("the first 40 records are read") { await log.count == 40 }
                 await second.close()
                 // The member left the group, so the rebalance does not wait for its session to time out.
-                try await eventually("the first member owns all partitions again", within: .seconds(5)) {
+                try await eventually("the first member owns all partitions again", timeout: .seconds(5)) {
                     await log.owned("first") == 4
                 }
                 for index in 40..<80 { _ = try await producer.send(.text("\(index)", to: "t", Int32(index % 4))) }
@@ -306,7 +307,7 @@ struct BrokerTests {
                 while !isRevoked {
                     for case .revoked in try await stuck.next(maximumRecords: 1) { isRevoked = true }
                 }
-                try await eventually("the second member owns two partitions", within: .seconds(15)) {
+                try await eventually("the second member owns two partitions", timeout: .seconds(15)) {
                     await log.owned("second") == 2
                 }
                 await second.close()

@@ -1,5 +1,6 @@
 import OrchestraCRdKafka
 import OrchestraCore
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraKafka

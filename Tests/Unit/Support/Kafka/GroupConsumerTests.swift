@@ -1,5 +1,6 @@
 import OrchestraCRdKafka
 import OrchestraKafka
+import OrchestraTestSupport
 import Synchronization
 import Testing
 

@@ -1,4 +1,5 @@
 import OrchestraKafka
+import OrchestraTestSupport
 import Testing
 
 /// Tests with an unavailable group coordinator. `BrokerTests` checks that a group starts at the written offsets.
@@ -22,7 +23,7 @@ struct GroupOffsetWriterTests {
         #expect(kind == .timedOut)
         #expect(.now - start < .seconds(5))
         cluster.setBrokerIsUp(true, 2)
-        try await eventually("the coordinator is found again", within: .seconds(20)) {
+        try await eventually("the coordinator is found again") {
             do { try await writer.commit(offsets, timeout: .seconds(1)) } catch { return false }
             return true
         }

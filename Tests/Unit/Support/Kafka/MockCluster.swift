@@ -1,5 +1,4 @@
 import Foundation
-import Logging
 import OrchestraCRdKafka
 import OrchestraCore
 import OrchestraKafka
@@ -61,27 +60,6 @@ final class MockCluster: @unchecked Sendable {
         case initProducerId = 22
         case addPartitionsToTxn = 24
         case endTxn = 26
-    }
-}
-
-/// A logger that discards messages below the `error` level.
-let quiet: Logger = {
-    var logger = Logger(label: "test")
-    logger.logLevel = .error
-    return logger
-}()
-
-/// Waits until a condition is true, and fails the test on timeout.
-func eventually(
-    _ description: String, within limit: Duration = .seconds(10), _ condition: () async throws -> Bool
-) async throws {
-    let deadline = ContinuousClock.now + limit
-    while try await !condition() {
-        if ContinuousClock.now > deadline {
-            Issue.record("Timed out after \(limit) waiting until \(description).")
-            throw CancellationError()
-        }
-        try await Task.sleep(for: .milliseconds(10))
     }
 }
 

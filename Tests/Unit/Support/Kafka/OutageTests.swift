@@ -1,5 +1,6 @@
 import Logging
 import OrchestraCore
+import OrchestraTestSupport
 import Synchronization
 import Testing
 

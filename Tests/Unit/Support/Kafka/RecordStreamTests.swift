@@ -1,6 +1,7 @@
 import OrchestraCRdKafka
 import OrchestraCore
 import OrchestraKafka
+import OrchestraTestSupport
 import Testing
 
 @Suite(.timeLimit(.minutes(1)))

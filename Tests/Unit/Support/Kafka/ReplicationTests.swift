@@ -1,4 +1,5 @@
 import OrchestraKafka
+import OrchestraTestSupport
 import Testing
 
 @Suite struct ReplicationTests {

@@ -1,5 +1,6 @@
 import OrchestraCore
 import OrchestraKafka
+import OrchestraTestSupport
 import Testing
 
 /// Two Orchestra clusters on one broker use the same logical names for topics, groups and transactional ids, but share

@@ -2,19 +2,20 @@ import Foundation
 import Logging
 import OrchestraKafka
 import OrchestraLocalBroker
+import OrchestraTestSupport
 import Testing
 
 /// A real in-process broker with its own data directory. It can be stopped and restarted on the same port.
 actor TestBroker {
-    private let directory: URL
+    private let directory: TemporaryDirectory
     private var running: Task<Void, any Error>?
     private var port = 0
     private let idExpiration: Duration?
     nonisolated let logger: Logger
 
-    private init(logger: Logger, idExpiration: Duration?) {
+    private init(logger: Logger, idExpiration: Duration?) throws {
         self.idExpiration = idExpiration
-        directory = FileManager.default.temporaryDirectory.appending(path: "eventlog-\(UUID().uuidString)")
+        directory = try TemporaryDirectory()
         self.logger = logger
     }
 
@@ -22,20 +23,20 @@ actor TestBroker {
     static func with<Outcome: Sendable>(
         logger: Logger = quiet, idExpiration: Duration? = nil, _ body: (TestBroker) async throws -> Outcome
     ) async throws -> Outcome {
-        let broker = TestBroker(logger: logger, idExpiration: idExpiration)
+        let broker = try TestBroker(logger: logger, idExpiration: idExpiration)
         try await broker.start()
         do {
             let outcome = try await body(broker)
-            try await broker.remove()
+            try await broker.stop()
             return outcome
         } catch {
-            try? await broker.remove()
+            try? await broker.stop()
             throw error
         }
     }
 
     func start() async throws {
-        var configuration = LocalBrokerConfiguration(dataDirectory: directory.path(), port: port)
+        var configuration = LocalBrokerConfiguration(dataDirectory: directory.path, port: port)
         if let idExpiration { configuration.transactionalIDExpiration = idExpiration }
         let broker = try LocalBroker(configuration, logger: logger)
         running = Task { try await broker.run() }
@@ -64,11 +65,6 @@ actor TestBroker {
             guard failed == 0, peer.sin_family == AF_INET, peer.sin_port.bigEndian == port else { return false }
             return shutdown(descriptor, Int32(SHUT_RDWR)) == 0
         }
-    }
-
-    private func remove() async throws {
-        try await stop()
-        try FileManager.default.removeItem(at: directory)
     }
 
     func configuration(_ clientID: String = "test", properties: [String: String] = [:]) -> KafkaConfiguration {

@@ -1,6 +1,7 @@
 import OrchestraCRdKafka
 import OrchestraCore
 import OrchestraKafka
+import OrchestraTestSupport
 import Testing
 
 /// Tests that inject errors with librdkafka's mock cluster. Visibility and fencing need a real broker.

@@ -1,17 +1,9 @@
 import Foundation
 import NIOCore
-import OrchestraCertificates
 import OrchestraTLS
+import OrchestraTestSupport
 
 let allocator = ByteBufferAllocator()
-
-/// Runs `body` with a temporary folder and then deletes the folder.
-func withFolder<Result>(_ body: (URL) throws -> Result) throws -> Result {
-    let folder = FileManager.default.temporaryDirectory.appending(path: "tls-\(UUID().uuidString)")
-    try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
-    defer { try? FileManager.default.removeItem(at: folder) }
-    return try body(folder)
-}
 
 /// Writes the files of one kind of node into a folder.
 typealias CertificateFiles = @Sendable (URL) throws -> Certificates.Files
@@ -23,7 +15,7 @@ extension TLSContext {
 
     /// Returns a context with the certificates that `files` writes.
     static func make(_ side: Side, _ files: CertificateFiles) throws -> TLSContext {
-        try withFolder { try TLSContext(side, files($0)) }
+        try withTemporaryDirectory { try TLSContext(side, files($0)) }
     }
 }
 

@@ -1,5 +1,5 @@
 import Foundation
-import OrchestraCertificates
+import OrchestraTestSupport
 import Synchronization
 import Testing
 
@@ -12,7 +12,7 @@ import Testing
     }
 
     @Test func identifiesMissingFile() throws {
-        try withFolder { folder in
+        try withTemporaryDirectory { folder in
             let good = try Certificates.cluster(in: folder)
             let missing = folder.appending(path: "missing.pem").path
             var files = good
@@ -28,7 +28,7 @@ import Testing
     }
 
     @Test func identifiesFileWithWrongContent() throws {
-        try withFolder { folder in
+        try withTemporaryDirectory { folder in
             let good = try Certificates.cluster(in: folder)
             var files = good
             files.certificate = good.key
@@ -43,7 +43,7 @@ import Testing
     }
 
     @Test func rejectsMismatchedKey() throws {
-        try withFolder { folder in
+        try withTemporaryDirectory { folder in
             for files in try Certificates.mismatched(in: folder) { #expect(part(files) == .pair) }
         }
     }
@@ -97,7 +97,7 @@ import Testing
     }
 
     @Test func filesAreNotReadForEachConnection() throws {
-        try withFolder { folder in
+        try withTemporaryDirectory { folder in
             let files = try Certificates.cluster(in: folder)
             let contexts = try RenewedContexts { () throws(TLSError) in
                 try TLSContext(publicCertificate: files.certificate, key: files.key)
@@ -109,7 +109,7 @@ import Testing
 
     /// OpenSSL must not prompt for the passphrase.
     @Test func rejectsEncryptedKey() throws {
-        try withFolder { folder in
+        try withTemporaryDirectory { folder in
             let files = try Certificates.encrypted(in: folder)
             #expect(part(files) == .key)
         }

@@ -1,7 +1,7 @@
 import NIOCore
 import NIOEmbedded
-import OrchestraCertificates
 import OrchestraTLS
+import OrchestraTestSupport
 import Testing
 
 /// Tests the TLS handler in an embedded channel.

@@ -1,7 +1,7 @@
 import Foundation
 import NIOCore
 import OrchestraCOpenSSL
-import OrchestraCertificates
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraTLS

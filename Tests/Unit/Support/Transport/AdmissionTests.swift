@@ -2,8 +2,8 @@ import Foundation
 import Logging
 import NIOCore
 import NIOPosix
-import OrchestraCertificates
 import OrchestraCore
+import OrchestraTestSupport
 import OrchestraTransport
 import Testing
 
@@ -59,7 +59,7 @@ import Testing
         let network = try PeerNetwork(
             PeerNetworkConfiguration(
                 identity: NodeIdentity(nodeID: "a", role: .silo), listen: HostAndPort(host: host, port: 0)),
-            logger: Logger(label: "a") { _ in SwiftLogNoOpLogHandler() })
+            logger: quiet)
         await #expect { try await network.start() } throws: { error in
             (error as? OrchestraError)?.code == .badConfiguration && "\(error)".contains("ORCHESTRA_CLUSTER_SECRET")
         }
@@ -70,15 +70,8 @@ import Testing
 
     // MARK: TLS
 
-    private func withFolder(_ body: (URL) async throws -> Void) async throws {
-        let folder = FileManager.default.temporaryDirectory.appending(path: "tls-\(UUID().uuidString)")
-        try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
-        defer { try? FileManager.default.removeItem(at: folder) }
-        try await body(folder)
-    }
-
     @Test func nodesConnectOverTLS() async throws {
-        try await withFolder { folder in
+        try await withTemporaryDirectory { folder in
             let tls = try TLSFiles(Certificates.cluster(in: folder))
             let secret = "and a secret on top of it"
             let a = try TestNode("a", secret: secret, tls: tls)
@@ -97,14 +90,14 @@ import Testing
     }
 
     @Test func rejectsPlaintextPeerWithReason() async throws {
-        try await withFolder { folder in
+        try await withTemporaryDirectory { folder in
             let tls = try TLSFiles(Certificates.cluster(in: folder))
             try await expectRejection(TestNode("a"), TestNode("b", tls: tls), .badTLS, logging: "TLS")
         }
     }
 
     @Test func plaintextNodeRejectsTLSPeer() async throws {
-        try await withFolder { folder in
+        try await withTemporaryDirectory { folder in
             let tls = try TLSFiles(Certificates.cluster(in: folder))
             let a = try TestNode("a", tls: tls)
             let b = try TestNode("b")
@@ -117,7 +110,7 @@ import Testing
     }
 
     @Test func rejectsUntrustedCertificateOnEitherSide() async throws {
-        try await withFolder { folder in
+        try await withTemporaryDirectory { folder in
             let good = try TLSFiles(Certificates.cluster(in: folder))
             for files in [Certificates.stranger, Certificates.distrustful] {
                 let bad = try TLSFiles(files(folder))
@@ -139,7 +132,7 @@ import Testing
 
     /// The peer has a certificate that the cluster's CA signed, but the certificate names other nodes.
     @Test func rejectsCertificateIssuedForAnotherNode() async throws {
-        try await withFolder { folder in
+        try await withTemporaryDirectory { folder in
             let files = try TLSFiles(Certificates.cluster(in: folder))
             let narrow = try TLSFiles(Certificates.narrow(in: folder))
             // Test both the dialer's and the listener's certificate.
@@ -158,7 +151,7 @@ import Testing
     }
 
     @Test func rejectsExpiredCertificate() async throws {
-        try await withFolder { folder in
+        try await withTemporaryDirectory { folder in
             let files = try TLSFiles(Certificates.cluster(in: folder))
             let a = try TestNode("a", tls: TLSFiles(Certificates.expired(in: folder)))
             let b = try TestNode("b", tls: files)
@@ -173,7 +166,7 @@ import Testing
 
     /// Each probe opens a new connection, so the test can check both directions.
     @Test func reloadsRenewedCertificateWithoutRestart() async throws {
-        try await withFolder { folder in
+        try await withTemporaryDirectory { folder in
             let old = try Certificates.expired(in: folder)
             let renewed = try Certificates.cluster(in: folder)
             var limits = TransportLimits()
@@ -198,7 +191,7 @@ import Testing
     }
 
     @Test func errorNamesUnusableTLSFile() async throws {
-        try await withFolder { folder in
+        try await withTemporaryDirectory { folder in
             var files = try TLSFiles(Certificates.cluster(in: folder))
             files.key = "/no/such/file.pem"
             #expect { try TestNode("a", tls: files) } throws: { "\($0)".contains("/no/such/file.pem") }
@@ -233,13 +226,13 @@ import Testing
                     }
                 }
                 late.send("let me in", to: a)
-                try await eventually("a new member connects", within: .seconds(60)) {
+                try await eventually("a new member connects") {
                     a.messages.contains("late: let me in")
                 }
                 try await group.waitForAll()
             }
             b.send("after", to: a)
-            try await eventually("b can still send", within: .seconds(60)) { a.messages.contains("b: after") }
+            try await eventually("b can still send") { a.messages.contains("b: after") }
             #expect(a.disconnected.isEmpty)
             try await eventually("the idle connections are evicted") {
                 a.network.acceptedCounters.evicted >= floodSize - limits.maximumPendingHandshakes - 100

@@ -1,6 +1,7 @@
 import Foundation
 import NIOCore
 import OrchestraCore
+import OrchestraTestSupport
 import OrchestraTransport
 import ServiceLifecycle
 import Synchronization

@@ -1,5 +1,6 @@
 import NIOCore
 import OrchestraCore
+import OrchestraTestSupport
 import OrchestraTransport
 import ServiceLifecycle
 import Synchronization

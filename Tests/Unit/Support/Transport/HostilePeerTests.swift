@@ -1,6 +1,7 @@
 import NIOCore
 import NIOPosix
 import OrchestraCore
+import OrchestraTestSupport
 import OrchestraTransport
 import Synchronization
 import Testing

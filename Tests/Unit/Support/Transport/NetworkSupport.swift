@@ -1,8 +1,8 @@
 import Foundation
 import Logging
 import NIOCore
-import OrchestraCertificates
 import OrchestraCore
+import OrchestraTestSupport
 import OrchestraTransport
 import Synchronization
 import Testing

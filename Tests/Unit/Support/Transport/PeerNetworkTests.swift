@@ -1,6 +1,7 @@
 import NIOCore
 import NIOPosix
 import OrchestraCore
+import OrchestraTestSupport
 import OrchestraTransport
 import Synchronization
 import Testing
@@ -100,7 +101,7 @@ import Testing
             #expect(try answered.get().identity.nodeID == "b")
             #expect(a.disconnected.isEmpty, "a probe does not affect the existing connection")
             let other = await a.network.probe(b.address, expecting: "x", timeout: .seconds(5))
-            guard case .failure(.failed(let error)) = other else { throw TimedOut(what: "\(other)") }
+            guard case .failure(.failed(let error)) = other else { throw TestFailure("\(other)") }
             #expect(error.kind == .wrongNode)
             let address = HostAndPort(host: "127.0.0.1", port: silent.port)
             let timedOut = await a.network.probe(address, timeout: .milliseconds(300))

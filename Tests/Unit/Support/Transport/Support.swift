@@ -2,6 +2,7 @@ import Logging
 import NIOCore
 import NIOPosix
 import OrchestraCore
+import OrchestraTestSupport
 import OrchestraTransport
 import ServiceLifecycle
 import Synchronization
@@ -56,12 +57,6 @@ final class Gate: Sendable {
     }
 }
 
-let quiet: Logger = {
-    var logger = Logger(label: "test")
-    logger.logLevel = .critical
-    return logger
-}()
-
 func request(
     _ payload: Bytes = [1, 2, 3], kind: GrainCallRequest.Kind = .query, key: String = "k",
     timeLeft: Duration = .seconds(20), newerThan: UInt64? = nil
@@ -74,22 +69,6 @@ func request(
 func grain(_ key: String) -> GrainID {
     do { return try GrainID(type: "test", key: key) } catch { fatalError("\(error)") }
 }
-
-/// Polls until a condition is true. On timeout, records an issue that includes `what`.
-func eventually(
-    _ what: String, within limit: Duration = .seconds(20), sourceLocation: SourceLocation = #_sourceLocation,
-    _ condition: () async throws -> Bool
-) async throws {
-    let end = ContinuousClock.now + limit
-    while ContinuousClock.now < end {
-        if try await condition() { return }
-        try await Task.sleep(for: .milliseconds(5))
-    }
-    Issue.record("Timed out after \(limit) waiting until \(what)", sourceLocation: sourceLocation)
-    throw TimedOut(what: what)
-}
-
-struct TimedOut: Error { var what: String }
 
 /// Runs a server until `body` returns, then cancels it without a graceful shutdown.
 func withServer<R>(
@@ -110,15 +89,6 @@ func withClient<R>(
     let client = CallClient(
         peers: [HostAndPort(host: "127.0.0.1", port: port)], identity: identity, limits: limits, logger: quiet)
     return try await whileRunning(client) { try await body(client) }
-}
-
-func whileRunning<R>(_ service: any Service, _ body: () async throws -> R) async throws -> R {
-    let task = Task { try await service.run() }
-    let result: Result<R, any Error>
-    do { result = .success(try await body()) } catch { result = .failure(error) }
-    task.cancel()
-    _ = await task.result
-    return try result.get()
 }
 
 func nonce(_ byte: UInt8) -> [UInt8] { [UInt8](repeating: byte, count: Hello.nonceLength) }

@@ -1,4 +1,5 @@
 import OrchestraCore
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraAgents

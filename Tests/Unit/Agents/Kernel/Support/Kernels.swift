@@ -52,38 +52,3 @@ extension ChatResponse {
             usage: tokens.map { TokenUsage(inputTokens: $0, outputTokens: 1) })
     }
 }
-
-/// Records values from concurrent calls.
-final class Recorder<Value: Sendable>: Sendable {
-    private let storage = Mutex<[Value]>([])
-
-    var values: [Value] { storage.withLock { $0 } }
-
-    func append(_ value: Value) { storage.withLock { $0.append(value) } }
-}
-
-/// Returns the error that `body` throws, or `nil` if it succeeds.
-func errorOf<Failure, Success>(_ body: () async throws(Failure) -> Success) async -> Failure? {
-    do {
-        _ = try await body()
-        return nil
-    } catch {
-        return error
-    }
-}
-
-/// Returns the plugin `text` with the functions `upper`, `join`, `fail` and `echo`.
-func textPlugin() throws -> KernelPlugin {
-    try KernelPlugin(
-        "text",
-        functions: [
-            KernelFunction("upper", "Upper case.", FunctionParameter("input", "A text.")) { $0.uppercased() },
-            KernelFunction(
-                "join", "Joins two texts.", FunctionParameter("first"), FunctionParameter("second", default: "?")
-            ) { first, second in "\(first)+\(second)" },
-            KernelFunction("fail", "Always fails.") { (_: FunctionContext) -> String in
-                throw KernelError(.functionFailed, "no luck today")
-            },
-            KernelFunction("echo", "Returns its arguments.") { (context: FunctionContext) in context.arguments.json },
-        ])
-}

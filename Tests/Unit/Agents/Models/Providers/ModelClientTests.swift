@@ -1,5 +1,6 @@
 import OrchestraCore
 import OrchestraHTTPClient
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraAgents
@@ -17,7 +18,7 @@ struct ModelClientTests {
     private func withServer<Result>(
         _ steps: [ScriptedServer.Step], _ body: (ModelClient, ScriptedServer) async throws -> Result
     ) async throws -> Result {
-        let server = ScriptedServer(steps)
+        let server = try ScriptedServer(steps)
         return try await server.run { url in
             let http = HTTPClient()
             var configuration = ModelClient.Configuration(
@@ -65,7 +66,7 @@ struct ModelClientTests {
             #expect(response.model == "m-1")
             #expect(response.usage == TokenUsage(inputTokens: 3, outputTokens: 1))
             let request = try #require(server.requests.first)
-            #expect(request.path == "/v1/chat/completions")
+            #expect(request.target == "/v1/chat/completions")
             #expect(request.headers["authorization"] == "Bearer secret")
             #expect(request.headers["openai-organization"] == "org")
             #expect(request.headers["openai-project"] == "proj")

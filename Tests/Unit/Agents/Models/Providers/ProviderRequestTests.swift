@@ -1,5 +1,6 @@
 import OrchestraCore
 import OrchestraHTTPClient
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraModels
@@ -196,7 +197,7 @@ import Testing
             400, "Function tools with reasoning are not supported. Use /v1/responses instead.")
         try await ScriptedProvider.run(.azure, [error, .answer(for: .openAI)]) { provider async throws in
             #expect(try await provider.send(ChatRequest(messages: [.user("a")])).message.content == "Hi")
-            #expect(provider.server.requests.map(\.path) == ["/chat/completions", "/responses"])
+            #expect(provider.server.requests.map(\.target) == ["/chat/completions", "/responses"])
         }
     }
 

@@ -1,5 +1,6 @@
 import OrchestraCore
 import OrchestraHTTPClient
+import OrchestraTestSupport
 
 @testable import OrchestraModels
 
@@ -14,7 +15,7 @@ struct ScriptedProvider {
     static func run<Result>(
         _ profile: ProviderProfile, _ steps: [ScriptedServer.Step], _ body: (ScriptedProvider) async throws -> Result
     ) async throws -> Result {
-        let server = ScriptedServer(steps)
+        let server = try ScriptedServer(steps)
         return try await server.run { url in
             var configuration = ModelClient.Configuration(provider: profile, model: "m", baseURL: url)
             configuration.retryPolicy.maximumAttempts = 1

@@ -4,9 +4,8 @@ import OrchestraAvro
 import OrchestraCore
 import OrchestraHTTPClient
 import OrchestraKafka
-import OrchestraLocalBroker
-import OrchestraLocalRegistry
 import OrchestraRecords
+import OrchestraTestSupport
 import ServiceLifecycle
 import Synchronization
 import Testing
@@ -15,84 +14,60 @@ import Testing
 @testable import OrchestraAvroRegistry
 @testable import OrchestraKernel
 @testable import OrchestraModels
+@testable import OrchestraWorker
 
 /// A broker, a schema registry and the worker's topics. Tests can stop and restart the two servers.
 final class WorkerCluster: Sendable {
     static let partitionCount: Int32 = 4
 
-    let directory: URL
+    let kafka: KafkaConfiguration
     let codec: RecordCodec
     let http: HTTPClient
-    let logger: Logger
+    let logger = quiet
     private let producer: Producer
-    private let ports: Mutex<(broker: Int, registry: Int)>
-    private let services = Mutex<[Task<Void, any Error>]>([])
+    private let servers: Mutex<LocalServers>
 
-    private init(directory: URL, ports: (broker: Int, registry: Int), services: [Task<Void, any Error>], logger: Logger)
-        throws
-    {
-        self.directory = directory
-        self.logger = logger
-        self.ports = Mutex(ports)
-        self.services.withLock { $0 = services }
-        http = HTTPClient()
-        codec = RecordCodec(registry: SchemaRegistryClient(url: "http://127.0.0.1:\(ports.registry)", http: http))
-        producer = try Producer(
-            KafkaConfiguration(bootstrapServers: "127.0.0.1:\(ports.broker)", clientID: "test"), logger: logger)
+    private init(servers: LocalServers) throws {
+        let http = HTTPClient()
+        self.http = http
+        self.servers = Mutex(servers)
+        kafka = servers.kafka
+        codec = RecordCodec(registry: SchemaRegistryClient(url: servers.registryURL, http: http))
+        producer = try Producer(servers.kafka, logger: quiet)
     }
 
     /// Runs `body` with a fresh cluster.
     static func with(_ body: (WorkerCluster) async throws -> Void) async throws {
-        let directory = FileManager.default.temporaryDirectory.appending(path: "agents-\(UUID().uuidString)")
-        try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
-        defer { try? FileManager.default.removeItem(at: directory) }
-        var logger = Logger(label: "test")
-        logger.logLevel = .critical
-        let (ports, services) = try await start(directory, ports: (0, 0), logger)
-        let cluster = try WorkerCluster(directory: directory, ports: ports, services: services, logger: logger)
-        do {
-            try await cluster.prepare()
-            try await body(cluster)
-        } catch {
+        try await withTemporaryDirectory { directory in
+            let cluster = try WorkerCluster(servers: await LocalServers.start(in: directory.path))
+            do {
+                try await cluster.prepare()
+                try await body(cluster)
+            } catch {
+                await cluster.end()
+                throw error
+            }
             await cluster.end()
-            throw error
         }
-        await cluster.end()
-    }
-
-    private static func start(
-        _ directory: URL, ports: (broker: Int, registry: Int), _ logger: Logger
-    ) async throws -> ((broker: Int, registry: Int), [Task<Void, any Error>]) {
-        let broker = try LocalBroker(
-            LocalBrokerConfiguration(dataDirectory: directory.path, port: ports.broker), logger: logger)
-        let registry = try LocalRegistry(
-            database: broker.database, host: "127.0.0.1", port: ports.registry, logger: logger)
-        let services = [Task { try await broker.run() }, Task { try await registry.run() }]
-        return ((try await broker.boundPort(), try await registry.boundPort()), services)
     }
 
     /// Stops the broker and the registry.
     func stop() async {
-        for service in services.withLock({ $0 }).reversed() {
-            service.cancel()
-            _ = await service.result
-        }
+        let running = servers.withLock { $0 }
+        await running.stop()
     }
 
     /// Restarts the broker and the registry with the same ports and data.
     func startAgain() async throws {
-        let (_, services) = try await Self.start(directory, ports: ports.withLock { $0 }, logger)
-        self.services.withLock { $0 = services }
+        let stopped = servers.withLock { $0 }
+        let running = try await stopped.restarted()
+        servers.withLock { $0 = running }
     }
 
     private func end() async {
         await producer.close(timeout: .seconds(1))
         await http.close()
         await stop()
-    }
-
-    var kafka: KafkaConfiguration {
-        KafkaConfiguration(bootstrapServers: "127.0.0.1:\(ports.withLock { $0.broker })", clientID: "test")
     }
 
     private func prepare() async throws {
@@ -206,17 +181,4 @@ final class WorkerCluster: Sendable {
         }
         return results
     }
-}
-
-func eventually(
-    _ what: String, timeout limit: Duration = .seconds(30), sourceLocation: SourceLocation = #_sourceLocation,
-    _ condition: () async throws -> Bool
-) async throws {
-    let end = ContinuousClock.now + limit
-    while ContinuousClock.now < end {
-        if try await condition() { return }
-        try await Task.sleep(for: .milliseconds(10))
-    }
-    Issue.record("Timed out after \(limit) waiting until \(what)", sourceLocation: sourceLocation)
-    throw CancellationError()
 }

@@ -2,6 +2,7 @@ import Foundation
 import GRDB
 import NIOCore
 import OrchestraCore
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraLocalBroker
@@ -33,7 +34,7 @@ struct BrokerCheckTests {
 
     /// Fills a data directory, runs `sql` on its database, and returns the result of the check.
     private func report(after sql: String) async throws -> BrokerCheckReport {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await fill(directory.path)
         #expect(try BrokerCheck.run(directory: directory.path).problems == [], "The initial data must be valid.")
         let queue = try DatabaseQueue(path: directory.path + "/" + BrokerDatabase.fileName)
@@ -48,7 +49,7 @@ struct BrokerCheckTests {
 
     @Test("deleting a topic while batches are being written to it leaves no orphaned rows")
     func deletingTopicDuringWritesLeavesNoOrphans() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path, configure: { _ in }) { (broker: LocalBroker, _, client) in
             try await client.createTopic("t")
             let initialized = try await client.call(InitProducerIDRequest(transactionTimeoutMilliseconds: 60_000))
@@ -71,7 +72,7 @@ struct BrokerCheckTests {
 
     @Test("a consistent data directory passes the check, and its contents are counted")
     func acceptsConsistentData() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await fill(directory.path)
         let report = try BrokerCheck.run(directory: directory.path)
         #expect(report.isConsistent)
@@ -160,7 +161,7 @@ struct BrokerCheckTests {
 
     @Test("reports a corrupt database page")
     func reportsCorruptPage() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await fill(directory.path)
         let path = directory.path + "/" + BrokerDatabase.fileName
         // Checkpoint first, so that the page is read from the database file and not from the write-ahead log.
@@ -181,7 +182,7 @@ struct BrokerCheckTests {
 
     @Test("rejects a directory that is in use, has no database or has a newer schema")
     func rejectsUnusableDirectory() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         var error = #expect(throws: OrchestraError.self) { try BrokerCheck.run(directory: directory.path) }
         #expect(error?.code == .badConfiguration)
         try await withBroker(in: directory.path) { _, _ in
@@ -201,7 +202,7 @@ struct BrokerCheckTests {
     /// socket that had reused the number.
     @Test("a failed lock attempt does not close unrelated file descriptors")
     func failedLockKeepsOtherDescriptorsOpen() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         let path = directory.path
         try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
         let lock = try DirectoryLock(directory: path)

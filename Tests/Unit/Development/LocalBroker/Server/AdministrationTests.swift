@@ -1,3 +1,4 @@
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraLocalBroker
@@ -26,7 +27,7 @@ struct AdministrationTests {
 
     @Test("AlterConfigs replaces all settings, IncrementalAlterConfigs changes some, and both survive a restart")
     func alterConfigs() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { _, client in
             try await client.createTopic("t", ["retention.ms": "1000", "retention.bytes": "5"])
             let replaced = try await client.call(
@@ -55,7 +56,7 @@ struct AdministrationTests {
 
     @Test("invalid configuration changes are rejected and have no effect")
     func rejectsInvalidChanges() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { _, client in
             try await client.createTopic("t")
             #expect(try await alter(client, [("retention.ms", 0, "soon")]) == .invalidConfig)
@@ -87,7 +88,7 @@ struct AdministrationTests {
 
     @Test("DeleteRecords durably advances the log start offset")
     func deleteRecords() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { configuration in
             configuration.maintenanceInterval = .milliseconds(20)
         } _: { _, client in
@@ -114,7 +115,7 @@ struct AdministrationTests {
 
     @Test("OffsetDelete deletes the given offsets and reports unknown groups and partitions")
     func offsetDelete() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { _, client in
             try await client.createTopic("t", partitions: 2)
             let committed = try await client.call(
@@ -148,7 +149,7 @@ struct AdministrationTests {
 
     @Test("the admin APIs report the current state of transactions and producers")
     func transactions() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { _, client in
             try await client.createTopic("t")
             var open = TransactionalProducer(client: client, transactionalID: "open")

@@ -1,3 +1,4 @@
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraLocalBroker
@@ -8,13 +9,13 @@ import Testing
 struct DeferredWriteTests {
     @Test("an added partition becomes durable together with the first batch written to it")
     func persistsWithFirstBatch() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { _, client in
             var producer = try await producer(client)
             #expect(try await producer.add("t") == KafkaErrorCode.none)
             #expect(try await producer.produce("t", "a") == .none)
             // Copy the current files to simulate a broker crash.
-            let copy = TemporaryDirectory()
+            let copy = try TemporaryDirectory()
             try await client.snapshot(of: directory.path, to: copy.path)
             #expect(try BrokerCheck.run(directory: copy.path).problems == [])
             try await withBroker(in: copy.path) { _, client in
@@ -28,10 +29,10 @@ struct DeferredWriteTests {
 
     @Test("a broker that crashes before storing an added partition still accepts the batch and the offset")
     func recoversFromCrashBeforeWrite() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { _, client in
             let producer = try await producer(client)
-            let copy = TemporaryDirectory()
+            let copy = try TemporaryDirectory()
             // Copy the files now to simulate a crash before the added partition is stored.
             try await client.snapshot(of: directory.path, to: copy.path)
             #expect(try await producer.add("t") == KafkaErrorCode.none)
@@ -52,7 +53,7 @@ struct DeferredWriteTests {
 
     @Test("a batch that is retried after its transaction has ended does not open a new transaction")
     func repeatedBatch() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         var identity = ProducerIdentity.none
         try await withBroker(in: directory.path) { _, client in
             var producer = try await producer(client)
@@ -72,12 +73,12 @@ struct DeferredWriteTests {
 
     @Test("an added partition is stored shortly afterwards even if no other write follows")
     func persistsWithoutLaterWrite() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { _, client in
             let producer = try await producer(client)
             #expect(try await producer.add("t") == KafkaErrorCode.none)
             try await eventually("the open transaction is on disk") {
-                let copy = TemporaryDirectory()
+                let copy = try TemporaryDirectory()
                 try await client.snapshot(of: directory.path, to: copy.path)
                 var state = ""
                 try await withBroker(in: copy.path) { _, client in

@@ -1,5 +1,6 @@
 import NIOCore
 import OrchestraCore
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraLocalBroker
@@ -15,7 +16,7 @@ struct HostileInputTests {
     @Test(
         "an out-of-range frame length closes the connection", arguments: [Int32.max, -1, Int32.min, 0, 7, 1 << 30])
     func lengths(claimed: Int32) async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { port, client in
             let hostile = try await TestClient(port: port)
             var bytes: [UInt8] = []
@@ -28,7 +29,7 @@ struct HostileInputTests {
 
     @Test("unknown APIs and unsupported versions close the connection")
     func versions() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { port, _ in
             for (key, version) in [(Int16(0), Int16(10)), (1, 3), (999, 0), (-1, 0), (3, -1)] {
                 let hostile = try await TestClient(port: port)
@@ -45,7 +46,7 @@ struct HostileInputTests {
 
     @Test("mutated frames do not affect other clients", arguments: [UInt64(11), 12])
     func fuzz(seed: UInt64) async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         var random = SeededGenerator(seed: seed)
         try await withBroker(in: directory.path) { port, client in
             try await client.createTopic("t")
@@ -80,7 +81,7 @@ struct HostileInputTests {
 
     @Test("handles a large burst of small requests that have no response")
     func handlesBurstOfRequests() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { port, client in
             let hostile = try await TestClient(port: port)
             var body: [UInt8] = []
@@ -102,7 +103,7 @@ struct HostileInputTests {
 
     @Test("an item that a request repeats appears only once in the response")
     func deduplicatesRepeatedItems() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { _, client in
             try await client.createTopic("t", partitions: 16)
             try await client.createTopic("u")
@@ -130,7 +131,7 @@ struct HostileInputTests {
 
     @Test("a client that pipelines many requests is throttled and receives every response")
     func throttlesPipeliningClient() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { _, client in
             try await client.createTopic("t")
             let futures = (0..<2_000).map { _ in client.start(MetadataRequest(topics: nil)) }

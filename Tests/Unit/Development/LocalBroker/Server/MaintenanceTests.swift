@@ -3,6 +3,7 @@ import GRDB
 import Logging
 import NIOCore
 import NIOPosix
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraLocalBroker
@@ -12,7 +13,7 @@ struct MaintenanceTests {
     private func withQuickBroker(
         _ body: (_ port: Int, _ client: TestClient) async throws -> Void
     ) async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { configuration in
             configuration.maintenanceInterval = .milliseconds(20)
         } _: { port, client in
@@ -47,7 +48,7 @@ struct MaintenanceTests {
 
     @Test("a fully expired log continues at its previous end offset after a restart")
     func fullyExpiredLogKeepsEndOffset() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         for round in 0..<2 {
             try await withBroker(in: directory.path) { configuration in
                 configuration.maintenanceInterval = .milliseconds(20)
@@ -66,7 +67,7 @@ struct MaintenanceTests {
 
     @Test("markers after the last record are retained, so that a caught-up consumer stays in range")
     func trailingMarkers() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path, configure: { _ in }) { (broker: LocalBroker, _, client) in
             /// Returns the log start offset that retention would choose if every batch had expired.
             func start(after count: Int64) async throws -> Int64 {
@@ -95,7 +96,7 @@ struct MaintenanceTests {
 
     @Test("a log that contains only markers is not rescanned in every round")
     func idleMarkers() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         let path = directory.path
         try await withBroker(in: path) { _, client in
             try await client.createTopic("t", ["retention.ms": "1"])
@@ -109,15 +110,14 @@ struct MaintenanceTests {
         let state = try storage.loadState()
         let pool = storage.pool
         let eventLoop = MultiThreadedEventLoopGroup.singleton.next()
-        let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         let core = try await eventLoop.submit {
             let core = try BrokerCore(
                 configuration: LocalBrokerConfiguration(dataDirectory: path), state: state, pool: pool,
-                eventLoop: eventLoop, logger: logger, onFailure: { _ in })
+                eventLoop: eventLoop, logger: quiet, onFailure: { _ in })
             return NIOLoopBound(core, eventLoop: eventLoop)
         }.get()
         let maintenance = Maintenance(
-            core: core, eventLoop: eventLoop, pool: pool, interval: .milliseconds(20), logger: logger)
+            core: core, eventLoop: eventLoop, pool: pool, interval: .milliseconds(20), logger: quiet)
         let work = Task { await maintenance.run() }
         defer { work.cancel() }
         try await eventually("no retention check is planned") {
@@ -127,7 +127,7 @@ struct MaintenanceTests {
 
     @Test("a deleted key does not reappear when its value and its tombstone were in the log's last batch")
     func deletedKeyDoesNotReappear() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { configuration in
             configuration.maintenanceInterval = .milliseconds(20)
         } _: { (broker: LocalBroker, _, client) in
@@ -146,7 +146,7 @@ struct MaintenanceTests {
 
     @Test("a fetch fails with offsetOutOfRange if its records are deleted while it reads them")
     func deletedWhileRead() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { _, client in
             try await client.createTopic("t")
             for _ in 0..<3 { try await client.produce("t", .of("a")) }
@@ -208,7 +208,7 @@ struct MaintenanceTests {
 
     @Test("abort markers and their aborted-list entries expire after delete.retention.ms, but committed records remain")
     func abortMarkers() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { configuration in
             configuration.maintenanceInterval = .milliseconds(20)
         } _: { _, client in
@@ -236,7 +236,7 @@ struct MaintenanceTests {
 
     @Test("the batches of deleted topics are garbage collected")
     func garbage() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { configuration in
             configuration.maintenanceInterval = .milliseconds(20)
         } _: { _, client in

@@ -1,4 +1,5 @@
 import NIOCore
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraLocalBroker
@@ -7,7 +8,7 @@ import Testing
 struct ProduceFetchTests {
     @Test("produced records can be fetched after a restart")
     func restart() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { _, client in
             try await client.createTopic("t", partitions: 2)
             for value in ["a", "b", "c"] { try await client.produce("t", .of([TestRecord("k", value)])) }
@@ -23,7 +24,7 @@ struct ProduceFetchTests {
 
     @Test("reads from the database and from the tail cache return the same records")
     func coldReads() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { configuration in
             configuration.limits.maximumTailBytes = 2_000
         } _: { _, client in
@@ -37,7 +38,7 @@ struct ProduceFetchTests {
 
     @Test("a long poll waits, and an append wakes it")
     func longPoll() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { port, client in
             try await client.createTopic("t")
             let began = ContinuousClock.now
@@ -54,7 +55,7 @@ struct ProduceFetchTests {
 
     @Test("responses are sent in request order, even behind a delayed fetch")
     func order() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { _, client in
             try await client.createTopic("t")
             let fetch = client.start(
@@ -70,7 +71,7 @@ struct ProduceFetchTests {
 
     @Test("a fetch respects its size limit but always returns at least one batch")
     func limits() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { _, client in
             try await client.createTopic("t")
             for _ in 0..<5 { try await client.produce("t", .of(String(repeating: "x", count: 1_000))) }
@@ -83,7 +84,7 @@ struct ProduceFetchTests {
 
     @Test("ListOffsets finds offsets by timestamp, including the largest timestamp")
     func timestamps() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { _, client in
             try await client.createTopic("t", ["retention.ms": "-1"])
             for time in [100, 300, 200] {
@@ -100,7 +101,7 @@ struct ProduceFetchTests {
 
     @Test("LogAppendTime topics use the broker's clock")
     func logAppendTime() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { _, client in
             try await client.createTopic("t", ["message.timestamp.type": "LogAppendTime"])
             let result = try await client.produce("t", .of([TestRecord(nil, "x")], timestamp: 1))
@@ -117,7 +118,7 @@ struct ProduceFetchTests {
 
     @Test("a deleted topic rejects writes, and a recreated topic is empty")
     func recreation() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         for round in 0..<2 {
             try await withBroker(in: directory.path) { _, client in
                 if round == 0 {

@@ -1,6 +1,7 @@
 import Foundation
 import NIOCore
 import OrchestraCore
+import OrchestraTestSupport
 import Synchronization
 import Testing
 
@@ -10,7 +11,7 @@ import Testing
 struct ResourceLimitTests {
     @Test("exceeding the inbound limit closes only the connection that has buffered the most bytes")
     func closesLargestInboundConnection() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { configuration in
             configuration.limits.maximumInboundBytes = 100_000
         } _: { port, client in
@@ -31,7 +32,7 @@ struct ResourceLimitTests {
 
     @Test("an idle connection is closed")
     func closesIdleConnection() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { configuration in
             configuration.maintenanceInterval = .milliseconds(20)
             configuration.limits.idleTimeout = .milliseconds(200)
@@ -43,7 +44,7 @@ struct ResourceLimitTests {
 
     @Test("request processing pauses while uncommitted bytes exceed the limit, and resumes afterwards")
     func pausesWhileDiskIsBehind() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { configuration in
             configuration.limits.maximumUncommittedBytes = 100_000
         } _: { (broker: LocalBroker, port, client) in
@@ -69,7 +70,7 @@ struct ResourceLimitTests {
 
     @Test("connections beyond the limit are rejected")
     func connections() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { configuration in
             configuration.limits.maximumConnections = 2
         } _: { port, client in
@@ -134,7 +135,7 @@ struct ResourceLimitTests {
 
     @Test("exceeding the producer limit evicts the longest-idle producers, except those with an open transaction")
     func producers() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { configuration in
             configuration.maintenanceInterval = .milliseconds(20)
             configuration.limits.maximumProducers = 3

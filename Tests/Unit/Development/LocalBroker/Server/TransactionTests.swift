@@ -1,3 +1,4 @@
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraLocalBroker
@@ -6,7 +7,7 @@ import Testing
 struct TransactionTests {
     @Test("committed records are visible, aborted ones are not, and open ones hold back the last stable offset")
     func outcomes() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { _, client in
             try await client.createTopic("t")
             var producer = TransactionalProducer(client: client, transactionalID: "x")
@@ -24,7 +25,7 @@ struct TransactionTests {
 
     @Test("open transactions, fencing and sequence numbers survive a restart")
     func restart() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         var old = ProducerIdentity.none
         var open = ProducerIdentity.none
         try await withBroker(in: directory.path) { _, client in
@@ -53,7 +54,7 @@ struct TransactionTests {
 
     @Test("a write to a partition that was not added to the transaction is rejected")
     func notAdded() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { _, client in
             try await client.createTopic("t")
             var producer = TransactionalProducer(client: client, transactionalID: "x")
@@ -65,7 +66,7 @@ struct TransactionTests {
 
     @Test("a transaction that times out is aborted, and its producer is fenced")
     func timeout() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try await withBroker(in: directory.path) { _, client in
             try await client.createTopic("t")
             var producer = TransactionalProducer(client: client, transactionalID: "x")

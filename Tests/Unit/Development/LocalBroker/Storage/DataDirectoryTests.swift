@@ -2,6 +2,7 @@ import Foundation
 import GRDB
 import Logging
 import OrchestraCore
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraLocalBroker
@@ -11,12 +12,12 @@ struct DataDirectoryTests {
     private func open(_ path: String) throws(OrchestraError) -> LocalBroker {
         try LocalBroker(
             LocalBrokerConfiguration(dataDirectory: path),
-            logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
+            logger: quiet)
     }
 
     @Test("two brokers cannot use the same directory")
     func lock() throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         let first = try open(directory.path)
         let error = #expect(throws: OrchestraError.self) { try open(directory.path) }
         #expect(error?.code == .unavailable)
@@ -25,7 +26,7 @@ struct DataDirectoryTests {
 
     @Test("a file that is not a database is rejected and left unchanged")
     func rejectsNonDatabaseFile() throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try FileManager.default.createDirectory(atPath: directory.path, withIntermediateDirectories: true)
         let file = directory.path + "/" + BrokerDatabase.fileName
         let contents = Data(
@@ -38,7 +39,7 @@ struct DataDirectoryTests {
 
     @Test("another program's database is rejected", arguments: [0, 4711])
     func foreignDatabase(applicationID: Int) throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         try FileManager.default.createDirectory(atPath: directory.path, withIntermediateDirectories: true)
         let queue = try DatabaseQueue(path: directory.path + "/" + BrokerDatabase.fileName)
         try queue.write { database in
@@ -51,7 +52,7 @@ struct DataDirectoryTests {
 
     @Test("a newer schema is rejected")
     func newerSchema() throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         do {
             let broker = try open(directory.path)
             try broker.database.write { database in
@@ -68,7 +69,7 @@ struct DataDirectoryTests {
 
     @Test("a damaged database is rejected")
     func damaged() throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         do { _ = try open(directory.path) }
         let file = URL(fileURLWithPath: directory.path + "/" + BrokerDatabase.fileName)
         var contents = try Data(contentsOf: file)
@@ -80,7 +81,7 @@ struct DataDirectoryTests {
 
     @Test("the cluster ID survives a restart")
     func clusterID() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         var clusterIDs: [String?] = []
         for _ in 0..<2 {
             try await withBroker(in: directory.path) { _, client in

@@ -2,6 +2,7 @@ import GRDB
 import Logging
 import NIOPosix
 import OrchestraCore
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraLocalBroker
@@ -10,10 +11,10 @@ import Testing
 struct StorageFailureTests {
     @Test("a broker that cannot write does not acknowledge the request and stops with the underlying error")
     func unwritable() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         let broker = try LocalBroker(
             LocalBrokerConfiguration(dataDirectory: directory.path),
-            logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
+            logger: quiet)
         let run = Task { try await broker.run() }
         let client = try await TestClient(port: try await broker.boundPort())
         try await client.createTopic("t")
@@ -44,11 +45,11 @@ struct StorageFailureTests {
 
     @Test("a failure to write one commit marker rolls back the entire EndTxn")
     func endsTransactionAtomically() async throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         var producer = try await openTransaction(in: directory.path)
         let broker = try LocalBroker(
             LocalBrokerConfiguration(dataDirectory: directory.path),
-            logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
+            logger: quiet)
         // Run the broker in a task, so that the test can inspect its error.
         let run = Task { try await broker.run() }
         producer.client = try await TestClient(port: try await broker.boundPort())
@@ -65,7 +66,7 @@ struct StorageFailureTests {
         await #expect(throws: OrchestraError.self) { try await run.value }
         try await broker.database.write { try $0.execute(sql: "DROP TRIGGER disk_full") }
 
-        let copy = TemporaryDirectory()
+        let copy = try TemporaryDirectory()
         try await producer.client.snapshot(of: directory.path, to: copy.path)
         #expect(try BrokerCheck.run(directory: copy.path).problems == [])
         try await withBroker(in: copy.path) { _, client in

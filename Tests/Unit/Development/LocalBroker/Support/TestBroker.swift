@@ -2,16 +2,10 @@ import Foundation
 import Logging
 import NIOCore
 import OrchestraCore
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraLocalBroker
-
-/// A temporary data directory that is deleted when this value goes out of scope.
-struct TemporaryDirectory: ~Copyable {
-    let path = FileManager.default.temporaryDirectory.appendingPathComponent("broker-\(UUID().uuidString)").path
-
-    deinit { try? FileManager.default.removeItem(atPath: path) }
-}
 
 /// Runs a broker on `directory` for the duration of `body`, and then stops it gracefully.
 func withBroker(
@@ -35,7 +29,7 @@ func withBroker(
 ) async throws {
     var configuration = LocalBrokerConfiguration(dataDirectory: directory)
     configure(&configuration)
-    let broker = try LocalBroker(configuration, logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
+    let broker = try LocalBroker(configuration, logger: quiet)
     try await withThrowingTaskGroup(of: Void.self) { tasks in
         tasks.addTask { try await broker.run() }
         let port = try await broker.boundPort()
@@ -49,20 +43,6 @@ func withBroker(
         await client.close()
         tasks.cancelAll()
         try await tasks.waitForAll()
-    }
-}
-
-/// Polls until `condition` is true, and records a test failure if the timeout expires first.
-func eventually(
-    _ description: String, within timeout: Duration = .seconds(10), _ condition: () async throws -> Bool
-) async throws {
-    let deadline = ContinuousClock.now + timeout
-    while try await !condition() {
-        guard ContinuousClock.now < deadline else {
-            Issue.record("Timed out after \(timeout) waiting until \(description).")
-            return
-        }
-        try await Task.sleep(for: .milliseconds(10))
     }
 }
 

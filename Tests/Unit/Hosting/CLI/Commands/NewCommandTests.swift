@@ -2,6 +2,7 @@ import ArgumentParser
 import Foundation
 import Orchestra
 import OrchestraCore
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraCLI
@@ -9,16 +10,13 @@ import Testing
 
 /// Tests the files that `orchestra new` generates and the names that it rejects.
 @Suite struct NewCommandTests {
-    private static let root = URL(filePath: #filePath)
-        .deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent()
-
     private func file(_ path: String, _ source: OrchestraSource) throws -> String {
         try #require(ApplicationTemplate(name: "Shop", source: source).files.first { $0.path == path }).text
     }
 
     /// SwiftPM requires module names to be unique across all packages of an application.
     @Test func rejectsReservedModuleNames() throws {
-        let manifest = try String(contentsOf: Self.root.appending(path: "Package.swift"), encoding: .utf8)
+        let manifest = try String(contentsOf: projectRoot.appending(path: "Package.swift"), encoding: .utf8)
         let modules = manifest.matches(of: /\.product\(name: "(\w+)"/).map { String($0.output.1) }
         #expect(modules.contains("Logging"))
         for module in modules + ["Crypto", "Foundation", "Orchestra", "OrchestraShop"] {
@@ -70,7 +68,7 @@ import Testing
 
     /// One Compose file and one set of Kubernetes manifests must work for any application.
     @Test func runtimeStageMatchesDeployDockerfile() throws {
-        let ours = try String(contentsOf: Self.root.appending(path: "deploy/Dockerfile"), encoding: .utf8)
+        let ours = try String(contentsOf: projectRoot.appending(path: "deploy/Dockerfile"), encoding: .utf8)
         let runtime = try #require(ours.firstRange(of: "# Use the librdkafka"))
         let image = try file("Dockerfile", .clone("/orchestra"))
         #expect(image.hasSuffix("\n" + ours[runtime.lowerBound...]))

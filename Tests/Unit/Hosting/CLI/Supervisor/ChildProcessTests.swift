@@ -1,6 +1,7 @@
 import Foundation
 import Orchestra
 import OrchestraCore
+import OrchestraTestSupport
 import Synchronization
 import Testing
 

@@ -1,5 +1,6 @@
 import Foundation
 import Orchestra
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraCLI
@@ -201,9 +202,9 @@ import Testing
     }
 
     @Test func requiresExplicitFileButNotDefaultFile() throws {
-        let directory = FileManager.default.temporaryDirectory.path + "/orchestra-\(UUID().uuidString)"
-        try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
-        defer { try? FileManager.default.removeItem(atPath: directory) }
+        let temporary = try TemporaryDirectory()
+        defer { withExtendedLifetime(temporary) {} }
+        let directory = temporary.path
         let loader = ConfigurationLoader(environment: [:], workingDirectory: directory)
         #expect(try loader.load().filePath == nil)
         var named = loader

@@ -1,6 +1,7 @@
 import Logging
 import Orchestra
 import OrchestraCore
+import OrchestraTestSupport
 import OrchestraTransport
 import Synchronization
 import Testing
@@ -31,10 +32,9 @@ import Testing
         _ kind: GrainCallRequest.Kind, _ answers: OrchestraError.Code?...
     ) async throws -> (code: OrchestraError.Code?, requests: [GrainCallRequest]) {
         let owner = Owner(answers)
-        let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
-        let server = CallServer(host: "127.0.0.1", port: 0, handler: owner, logger: logger)
+        let server = CallServer(host: "127.0.0.1", port: 0, handler: owner, logger: quiet)
         let context = NodeContext(
-            role: "gateway", configuration: try ResolvedConfiguration(layers: [], filePath: nil), logger: logger)
+            role: "gateway", configuration: try ResolvedConfiguration(layers: [], filePath: nil), logger: quiet)
         let membership = try context.makeMembership(
             role: .gateway, generation: 1, listen: HostAndPort(host: "127.0.0.1", port: 0))
         let serving = Task { try await server.run() }

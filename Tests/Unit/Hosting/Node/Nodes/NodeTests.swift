@@ -2,6 +2,7 @@ import Foundation
 import Logging
 import Orchestra
 import OrchestraHTTPClient
+import OrchestraTestSupport
 import ServiceLifecycle
 import Testing
 

@@ -1,5 +1,6 @@
 import CoreMetrics
 import Orchestra
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraCLI

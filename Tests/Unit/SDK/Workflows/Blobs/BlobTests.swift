@@ -1,6 +1,7 @@
 import Foundation
 import OrchestraBlobStores
 import OrchestraKafka
+import OrchestraTestSupport
 import OrchestraTesting
 import Testing
 
@@ -206,7 +207,7 @@ import Testing
     }
 
     @Test func passesAttachmentsBetweenTheCallerToolsAndTheModel() async throws {
-        let seen = RecordedValues<[ChatMessage]>()
+        let seen = Recorder<[ChatMessage]>()
         let model = ScriptedModel(answering: { request in
             seen.append(request.messages)
             return request.messages.last?.role == .tool ? .assistant("Done.") : .calling("draw", "{}")
@@ -222,7 +223,7 @@ import Testing
                 with: "desk", input: "Look.",
                 attachments: [cluster.client.upload(files[0]), cluster.client.upload(files[1])]))
         #expect(try await run.result() == "Done.")
-        let messages = try #require(seen.all.last)
+        let messages = try #require(seen.values.last)
         #expect(messages[1].content.contains("application/zip, id blob_") && messages[1].content.hasSuffix("Notes"))
         #expect(messages.last?.attachments == [Attachment(data: [3, 2, 1], mediaType: "image/png")])
         try await cluster.advance(by: .days(30))

@@ -1,6 +1,7 @@
 import OrchestraKafka
 import OrchestraPlacement
 import OrchestraRecords
+import OrchestraTestSupport
 import OrchestraTesting
 import Testing
 
@@ -69,7 +70,7 @@ import Testing
             for entry in batch.timers {
                 switch entry.subject {
                 case .deletion(let key): prepared.deleted.append(key)
-                case .replies: throw TimedOut(description: "\(entry) is not an input")
+                case .replies: throw TestFailure("\(entry) is not an input")
                 case .timer(let grain, let name):
                     next[grain.key, default: Expected()].timer = nil
                     next[grain.key, default: Expected()].total += 1_000
@@ -163,7 +164,7 @@ import Testing
             batch.events.append(.record(record))
             guard case .turns(let inputs) = catalog.knownDisposition(of: record, at: origin), let input = inputs.first
             else {
-                throw TimedOut(description: "the order did not produce a turn")
+                throw TestFailure("the order did not produce a turn")
             }
             return input
         }
@@ -207,7 +208,7 @@ import Testing
                 case .elements(let list, let first):
                     let elements = try record.value.map { try codec.read(ListElements.self, $0).elements }
                     restored.restore(.elements(list, first: first, elements))
-                default: throw TimedOut(description: "an unexpected key")
+                default: throw TestFailure("an unexpected key")
                 }
             }
             restored.finishRestore()
@@ -254,7 +255,7 @@ import Testing
 
         private func requireEqual<Value: Equatable>(_ actual: Value, _ expected: Value, _ what: String) throws {
             guard actual != expected else { return }
-            throw TimedOut(description: "\(what): \(actual) instead of \(expected)")
+            throw TestFailure("\(what): \(actual) instead of \(expected)")
         }
     }
 

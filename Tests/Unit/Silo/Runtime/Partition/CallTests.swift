@@ -1,5 +1,6 @@
 import OrchestraKafka
 import OrchestraRecords
+import OrchestraTestSupport
 import OrchestraTesting
 import Testing
 

@@ -1,6 +1,7 @@
 import Foundation
 import OrchestraKafka
 import OrchestraRecords
+import OrchestraTestSupport
 import OrchestraTesting
 import Testing
 

@@ -2,6 +2,7 @@ import OrchestraAvro
 import OrchestraKafka
 import OrchestraPlacement
 import OrchestraRecords
+import OrchestraTestSupport
 import OrchestraTesting
 import Testing
 

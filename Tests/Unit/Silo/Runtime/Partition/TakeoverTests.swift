@@ -2,6 +2,7 @@ import Logging
 import OrchestraKafka
 import OrchestraPlacement
 import OrchestraRecords
+import OrchestraTestSupport
 import OrchestraTesting
 import Synchronization
 import Testing
@@ -72,7 +73,6 @@ import Testing
     private func succession(
         _ log: MemoryLog = MemoryLog(), network: (any SiloNetwork)? = nil
     ) -> (SiloOwnerFencing, Heartbeats) {
-        let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         var configuration = SiloConfiguration(nodeID: "silo-1", generation: 1_000)
         configuration.endedGenerations = [999]
         let heartbeats = Heartbeats(
@@ -80,12 +80,12 @@ import Testing
             open: { () async throws(KafkaError) in
                 log.reader(of: TopicPartition(topic: Topics.silos, partition: 0))
             },
-            codec: MemoryCodec(), lease: ServingLease(clocks: .system), logger: logger)
-        let producer = SharedProducer(logger: logger, on: configuration.executor) { () async throws(KafkaError) in
+            codec: MemoryCodec(), lease: ServingLease(clocks: .system), logger: quiet)
+        let producer = SharedProducer(logger: quiet, on: configuration.executor) { () async throws(KafkaError) in
             log.makeProducer("silo-1")
         }
         let succession = SiloOwnerFencing(
-            configuration, producer: producer, heartbeats: heartbeats, network: network, logger: logger,
+            configuration, producer: producer, heartbeats: heartbeats, network: network, logger: quiet,
             peerStatus: { _ in .present },
             view: { SiloView(version: 1, silos: [SiloView.Silo(id: "silo-2")]) },
             makeProducer: { id throws(KafkaError) in log.makeProducer(id) })
@@ -328,9 +328,7 @@ private final class CompetingSilo: Sendable {
     private let partitions: [PartitionBench]
 
     init(_ name: String, _ generation: Int64, _ log: MemoryLog, _ codec: MemoryCodec, _ clock: TestClock) throws {
-        var logger = Logger(label: "test")
-        logger.logLevel = .critical
-        let producer = SharedProducer(logger: logger, on: QueueExecutor.tests) { log.makeProducer(name) }
+        let producer = SharedProducer(logger: quiet, on: QueueExecutor.tests) { log.makeProducer(name) }
         self.producer = producer
         partitions = try (0..<2).map { partition in
             try PartitionBench(

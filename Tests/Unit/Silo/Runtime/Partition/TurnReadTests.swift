@@ -1,6 +1,7 @@
 import OrchestraKafka
 import OrchestraPlacement
 import OrchestraRecords
+import OrchestraTestSupport
 import OrchestraTesting
 import Synchronization
 import Testing

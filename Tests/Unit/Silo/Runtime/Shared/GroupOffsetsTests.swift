@@ -1,5 +1,6 @@
 import Logging
 import OrchestraKafka
+import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraCore
@@ -14,11 +15,9 @@ struct GroupOffsetsTests {
 
     /// Creates a `GroupOffsets` whose first `failures` commits fail.
     private func make(interval: Duration = .seconds(5)) -> GroupOffsets {
-        var logger = Logger(label: "test")
-        logger.logLevel = .critical
         let told = told
         let failures = failures
-        return GroupOffsets(interval: interval, clocks: .system, logger: logger, on: QueueExecutor.tests) {
+        return GroupOffsets(interval: interval, clocks: .system, logger: quiet, on: QueueExecutor.tests) {
             offsets throws(KafkaError) in
             let fails = failures.use { failures in
                 failures -= 1

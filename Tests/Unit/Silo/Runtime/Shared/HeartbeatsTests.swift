@@ -1,5 +1,6 @@
 import Logging
 import OrchestraKafka
+import OrchestraTestSupport
 import OrchestraTesting
 import Testing
 
@@ -21,7 +22,7 @@ import Testing
         let heartbeats = Heartbeats(
             configuration, sink: log.makeProducer("n"),
             open: { () async throws(KafkaError) in throw KafkaError.closed("no reader") }, codec: codec,
-            lease: lease, logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
+            lease: lease, logger: quiet)
         log.blockCommits(true)
         let running = Task { await heartbeats.run() }
         try await eventually("a heartbeat is in flight") { log.blockedCommits == 1 }

@@ -1,5 +1,6 @@
 import Logging
 import OrchestraKafka
+import OrchestraTestSupport
 import OrchestraTesting
 import Testing
 

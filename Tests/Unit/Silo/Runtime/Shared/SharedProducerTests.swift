@@ -1,5 +1,6 @@
 import Logging
 import OrchestraKafka
+import OrchestraTestSupport
 import OrchestraTesting
 import Testing
 
@@ -18,12 +19,10 @@ import Testing
         let committed = Locked<[TransactionBatch]>([])
 
         init(linger: Duration = .zero) {
-            var logger = Logger(label: "test")
-            logger.logLevel = .critical
             let log = log
             let committed = committed
             producer = SharedProducer(
-                logger: logger, on: QueueExecutor.tests, linger: linger,
+                logger: quiet, on: QueueExecutor.tests, linger: linger,
                 didCommit: { batch in committed.use { $0.append(batch) } }
             ) {
                 log.makeProducer("silo-1")

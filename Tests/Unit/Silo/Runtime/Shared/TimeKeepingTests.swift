@@ -1,4 +1,5 @@
 import OrchestraRecords
+import OrchestraTestSupport
 import OrchestraTesting
 import Testing
 

@@ -2,6 +2,7 @@ import Logging
 import OrchestraKafka
 import OrchestraPlacement
 import OrchestraRecords
+import OrchestraTestSupport
 import OrchestraTesting
 import Synchronization
 import Testing
@@ -63,8 +64,6 @@ final class PartitionBench: Sendable {
             .hosting(grains.filter { $0 != WorkflowGrain.self })
         let catalog = try GrainCatalog(
             hosted.filter { hosted in grains.contains { $0 == hosted.grain } }, codec: codec, limits: limits)
-        var logger = Logger(label: "test")
-        logger.logLevel = .critical
         let context = PartitionContext(
             catalog: catalog,
             origin: BatchOrigin(
@@ -79,7 +78,7 @@ final class PartitionBench: Sendable {
             clocks: clock.clocks, time: time, tombstoneRetention: Topics.tombstoneRetention,
             restoreGate: AsyncSemaphore(limit: 1, on: QueueExecutor.tests),
             suspectGate: AsyncSemaphore(limit: 1, on: QueueExecutor.tests),
-            restoreThrottle: pace, logger: logger)
+            restoreThrottle: pace, logger: quiet)
         // No other silo can take over the partition, so the default lease never expires.
         if lease == nil { context.lease.use { $0.renew(sentAt: clock.monotonic + .days(100_000)) } }
         runtime = PartitionRuntime(partition: partition, context: context)
@@ -223,22 +222,6 @@ final class TestCalls: GrainCallHandler {
         }
         return try await runtime.handle(request)
     }
-}
-
-struct TimedOut: Error, CustomStringConvertible {
-    var description: String
-}
-
-/// Waits until a condition holds.
-func eventually(
-    _ what: String, timeout limit: Duration = .seconds(10), _ condition: () async throws -> Bool
-) async throws {
-    let end = ContinuousClock.now.advanced(by: limit)
-    while ContinuousClock.now < end {
-        if try await condition() { return }
-        try await Task.sleep(for: .milliseconds(2))
-    }
-    throw TimedOut(description: "Timed out after \(limit) waiting until: \(what)")
 }
 
 /// Returns the code of the error that `body` throws, or `nil` if it succeeds.

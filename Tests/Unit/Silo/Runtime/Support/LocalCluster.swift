@@ -3,10 +3,9 @@ import Logging
 import OrchestraAvro
 import OrchestraHTTPClient
 import OrchestraKafka
-import OrchestraLocalBroker
-import OrchestraLocalRegistry
 import OrchestraPlacement
 import OrchestraRecords
+import OrchestraTestSupport
 import OrchestraTesting
 import ServiceLifecycle
 import Synchronization
@@ -27,26 +26,17 @@ struct LocalCluster: Sendable {
     static func run(
         directory: String? = nil, _ body: @escaping @Sendable (LocalCluster) async throws -> Void
     ) async throws {
-        let folder = directory ?? NSTemporaryDirectory() + "orchestra-silo-\(UInt32.random(in: .min ... .max))"
-        defer { if directory == nil { try? FileManager.default.removeItem(atPath: folder) } }
+        let temporary = try TemporaryDirectory()
+        defer { withExtendedLifetime(temporary) {} }
         var logger = Logger(label: "cluster")
         logger.logLevel =
             ProcessInfo.processInfo.environment["SILO_TEST_LOG"].flatMap { Logger.Level(rawValue: $0) } ?? .critical
-        let broker = try LocalBroker(LocalBrokerConfiguration(dataDirectory: folder), logger: logger)
-        let registry = try LocalRegistry(database: broker.database, host: "127.0.0.1", port: 0, logger: logger)
         let http = HTTPClient()
-        try await withThrowingTaskGroup(of: Void.self) { group in
-            group.addTask { try await broker.run() }
-            group.addTask { try await registry.run() }
-            let port = try await broker.boundPort()
-            let registryPort = try await registry.boundPort()
-            let client = SchemaRegistryClient(url: "http://127.0.0.1:\(registryPort)", http: http)
+        try await LocalServers.run(in: directory ?? temporary.path, logger: logger) { [logger] servers in
+            let client = SchemaRegistryClient(url: servers.registryURL, http: http)
             try await body(
                 LocalCluster(
-                    kafka: KafkaConfiguration(bootstrapServers: "127.0.0.1:\(port)", clientID: "test"),
-                    codec: RecordCodec(registry: client), registry: client, logger: logger))
-            group.cancelAll()
-            try? await group.waitForAll()
+                    kafka: servers.kafka, codec: RecordCodec(registry: client), registry: client, logger: logger))
         }
         await http.close()
     }

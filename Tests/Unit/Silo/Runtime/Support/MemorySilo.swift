@@ -2,6 +2,7 @@ import Logging
 import OrchestraCore
 import OrchestraKafka
 import OrchestraSilo
+import OrchestraTestSupport
 import OrchestraTesting
 import Synchronization
 
@@ -28,7 +29,7 @@ extension Silo {
         configure(&configuration)
         return try Silo(
             configuration, grains: WorkflowCatalog.standard.hosting(grains), coding: codec, network: network,
-            logger: logger ?? Logger(label: "test") { _ in SwiftLogNoOpLogHandler() },
+            logger: logger ?? quiet,
             connect: {
                 MemorySiloLog(log: log, partitionCount: partitionCount, settings: settings)
             })

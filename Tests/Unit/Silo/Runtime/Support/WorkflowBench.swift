@@ -1,6 +1,7 @@
 import OrchestraAvro
 import OrchestraKafka
 import OrchestraRecords
+import OrchestraTestSupport
 import OrchestraTesting
 import Testing
 
@@ -115,7 +116,7 @@ final class WorkflowBench: Sendable {
         _ answer: (AgentTask) -> String?, id: String = "w", evicting: Bool = false,
         until condition: (Summary) -> Bool
     ) async throws {
-        try await eventually("the workflow reaches the expected state", timeout: .seconds(30)) {
+        try await eventually("the workflow reaches the expected state") {
             for task in try tasks where !answered.value.contains(task.taskId) {
                 guard let output = answer(task) else { continue }
                 if evicting { evict() }

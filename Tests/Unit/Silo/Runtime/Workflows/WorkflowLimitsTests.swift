@@ -1,6 +1,7 @@
 import Foundation
 import OrchestraKafka
 import OrchestraRecords
+import OrchestraTestSupport
 import OrchestraTesting
 import Synchronization
 import Testing
@@ -32,7 +33,7 @@ import Testing
 
     /// Waits for a condition while advancing the clock, so that scheduled checks of the workflow function run.
     private func eventually(_ what: String, _ desk: WorkflowBench, _ condition: () throws -> Bool) async throws {
-        try await SiloTests.eventually(what, timeout: .seconds(30)) {
+        try await OrchestraTestSupport.eventually(what) {
             desk.bench.clock.advance(.milliseconds(3))
             return try condition()
         }

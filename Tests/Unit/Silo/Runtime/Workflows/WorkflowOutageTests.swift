@@ -2,6 +2,7 @@ import Foundation
 import OrchestraKafka
 import OrchestraPlacement
 import OrchestraRecords
+import OrchestraTestSupport
 import OrchestraTesting
 import Synchronization
 import Testing

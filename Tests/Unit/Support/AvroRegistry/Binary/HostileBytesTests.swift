@@ -3,6 +3,7 @@ import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
 import OrchestraRecords
+import OrchestraTestSupport
 import Testing
 
 /// Fuzzes every generated record type with corrupted data. Each case must either throw or produce a record that

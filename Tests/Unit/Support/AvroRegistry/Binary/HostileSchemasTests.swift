@@ -2,6 +2,7 @@ import Foundation
 import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
+import OrchestraTestSupport
 import Testing
 
 /// Fuzzes the generic decoder with corrupted data for random schemas, and with short data that declares huge sizes.

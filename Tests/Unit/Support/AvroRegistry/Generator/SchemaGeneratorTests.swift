@@ -2,6 +2,7 @@ import Foundation
 import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
+import OrchestraTestSupport
 import Testing
 
 @Suite struct SchemaGeneratorTests {
@@ -20,7 +21,7 @@ import Testing
     }
 
     @Test func committedRecordsAreCurrent() throws {
-        let folder = Oracle.projectFolder.path
+        let folder = projectRoot.path
         let differences = try SchemaGenerator.check(schemas: folder + "/Schemas", output: folder + "/Sources/Records")
         #expect(differences == [], "Run `orchestra schemas generate`.")
     }
@@ -36,8 +37,9 @@ import Testing
     }
 
     @Test func writesAndRemovesFiles() throws {
-        let folder = FileManager.default.temporaryDirectory.appendingPathComponent("schemas-\(UUID().uuidString)")
-        defer { try? FileManager.default.removeItem(at: folder) }
+        let temporary = try TemporaryDirectory()
+        defer { withExtendedLifetime(temporary) {} }
+        let folder = temporary.url
         let schemas = folder.appendingPathComponent("in/deep")
         try FileManager.default.createDirectory(at: schemas, withIntermediateDirectories: true)
         let schema = schemas.appendingPathComponent("A.avsc")

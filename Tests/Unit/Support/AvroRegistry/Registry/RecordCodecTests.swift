@@ -3,6 +3,7 @@ import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
 import OrchestraRecords
+import OrchestraTestSupport
 import Testing
 
 @Suite(.timeLimit(.minutes(1))) struct RecordCodecTests {

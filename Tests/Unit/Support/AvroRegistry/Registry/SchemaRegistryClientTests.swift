@@ -2,6 +2,7 @@ import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
 import OrchestraHTTPClient
+import OrchestraTestSupport
 import Testing
 
 @Suite(.timeLimit(.minutes(1))) struct SchemaRegistryClientTests {

@@ -2,6 +2,7 @@ import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
 import OrchestraHTTPClient
+import OrchestraTestSupport
 import Synchronization
 
 /// A minimal schema registry that assigns the next ID to each new schema text and returns scripted failures.

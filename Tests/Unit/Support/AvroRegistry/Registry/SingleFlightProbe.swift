@@ -1,4 +1,5 @@
 import OrchestraCore
+import OrchestraTestSupport
 import Synchronization
 import Testing
 

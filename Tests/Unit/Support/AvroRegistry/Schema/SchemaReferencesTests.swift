@@ -2,6 +2,7 @@ import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
 import OrchestraHTTPClient
+import OrchestraTestSupport
 import Testing
 
 /// Tests schemas that reference the types of other schemas.

@@ -1,25 +1,19 @@
 import Foundation
 import OrchestraAvro
 import OrchestraCore
+import OrchestraTestSupport
 import Testing
 
 /// Runs `Tests/Conformance/avro_oracle.py` with the project's Python environment.
 enum Oracle {
-    struct Failure: Error, CustomStringConvertible {
-        var description: String
-    }
-
     /// The kind of test case to generate with fastavro. The script describes each kind.
     enum Kind: String {
         case plain, evolution, conflict, record, evolved
     }
 
-    static let projectFolder = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
-        .deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent()
-
     /// Generates test cases and returns the tab-separated fields of each case.
     static func cases(_ kind: Kind, seed: Int, count: Int) throws -> [[String]] {
-        let schemas = projectFolder.appendingPathComponent("Schemas").path
+        let schemas = projectRoot.appendingPathComponent("Schemas").path
         let lines = try run([kind.rawValue, "\(seed)", "\(count)", schemas], input: "", count: count)
         return lines.map { $0.split(separator: "\t", omittingEmptySubsequences: false).map(String.init) }
     }
@@ -34,18 +28,18 @@ enum Oracle {
     }
 
     private static func run(_ arguments: [String], input: String, count: Int) throws -> [String] {
-        let python = projectFolder.appendingPathComponent(".venv/bin/python").path
+        let python = projectRoot.appendingPathComponent(".venv/bin/python").path
         guard FileManager.default.isExecutableFile(atPath: python) else {
-            throw Failure(description: "\(python) is missing. Run scripts/setup to install fastavro for this test.")
+            throw TestFailure("\(python) is missing. Run scripts/setup to install fastavro for this test.")
         }
-        let folder = FileManager.default.temporaryDirectory.appendingPathComponent("oracle-\(UUID().uuidString)")
-        try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
-        defer { try? FileManager.default.removeItem(at: folder) }
+        let temporary = try TemporaryDirectory()
+        defer { withExtendedLifetime(temporary) {} }
+        let folder = temporary.url
         let file = folder.appendingPathComponent("input")
         try Data(input.utf8).write(to: file)
         let process = Process()
         process.executableURL = URL(fileURLWithPath: python)
-        process.arguments = [projectFolder.appendingPathComponent("Tests/Conformance/avro_oracle.py").path] + arguments
+        process.arguments = [projectRoot.appendingPathComponent("Tests/Conformance/avro_oracle.py").path] + arguments
         process.standardInput = try FileHandle(forReadingFrom: file)
         let output = Pipe()
         process.standardOutput = output
@@ -53,11 +47,11 @@ enum Oracle {
         let data = try output.fileHandleForReading.readToEnd() ?? Data()
         process.waitUntilExit()
         guard process.terminationStatus == 0 else {
-            throw Failure(description: "avro_oracle.py \(arguments) exited with status \(process.terminationStatus).")
+            throw TestFailure("avro_oracle.py \(arguments) exited with status \(process.terminationStatus).")
         }
         let lines = data.split(separator: UInt8(ascii: "\n")).map { String(decoding: $0, as: UTF8.self) }
         guard lines.count == count else {
-            throw Failure(description: "avro_oracle.py \(arguments) printed \(lines.count) cases, not \(count).")
+            throw TestFailure("avro_oracle.py \(arguments) printed \(lines.count) cases, not \(count).")
         }
         return lines
     }

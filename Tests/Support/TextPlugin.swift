@@ -1,0 +1,18 @@
+import OrchestraCore
+package import OrchestraKernel
+
+/// Returns the plugin `text` with the functions `upper`, `join`, `fail` and `echo`.
+package func textPlugin() throws -> KernelPlugin {
+    try KernelPlugin(
+        "text",
+        functions: [
+            KernelFunction("upper", "Upper case.", FunctionParameter("input", "A text.")) { $0.uppercased() },
+            KernelFunction(
+                "join", "Joins two texts.", FunctionParameter("first"), FunctionParameter("second", default: "?")
+            ) { first, second in "\(first)+\(second)" },
+            KernelFunction("fail", "Always fails.") { (_: FunctionContext) -> String in
+                throw KernelError(.functionFailed, "no luck today")
+            },
+            KernelFunction("echo", "Returns its arguments.") { (context: FunctionContext) in context.arguments.json },
+        ])
+}
