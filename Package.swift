@@ -51,8 +51,11 @@ func executable(_ name: String, _ dependencies: [Target.Dependency], path: Strin
     .executableTarget(name: name, dependencies: dependencies, path: path, exclude: exclude, swiftSettings: settings)
 }
 
-func tests(_ name: String, _ dependencies: [Target.Dependency], exclude: [String] = []) -> Target {
-    .testTarget(name: name, dependencies: dependencies, exclude: exclude, swiftSettings: settings)
+/// Declares the test target `<name>Tests`. `path` is the folder of the module in `Sources`, which `Tests/Unit` mirrors.
+func tests(_ name: String, _ dependencies: [Target.Dependency], path: String, exclude: [String] = []) -> Target {
+    .testTarget(
+        name: "\(name)Tests", dependencies: dependencies, path: "Tests/Unit/\(path)", exclude: exclude,
+        swiftSettings: settings)
 }
 
 func systemLibrary(_ name: String, pkgConfig: String, apt: String, brew: String) -> Target {
@@ -309,15 +312,20 @@ let package = Package(
         executable("ownership-sim", ["OrchestraOwnershipSimulation"], path: "Benchmarks/OwnershipSimulation"),
 
         // Test support, fuzzers, and the application that the chaos tests run.
-        module("Simulation", ["OrchestraMembership", "OrchestraCore"], path: "Tests/Simulation"),
+        module("Simulation", ["OrchestraMembership", "OrchestraCore"], path: "Tests/Simulation/Membership"),
         module(
             "OwnershipSimulation",
             [
                 "OrchestraAvro", "OrchestraCore", "OrchestraKafka", "OrchestraGrains", "OrchestraMembership",
                 "OrchestraPlacement", "OrchestraRecords", "OrchestraSilo",
                 "OrchestraSimulation", logging,
-            ], path: "Tests/OwnershipSimulation"),
-        module("Certificates", [], path: "Tests/Certificates"),
+            ], path: "Tests/Simulation/Ownership"),
+        module(
+            "TestSupport",
+            [
+                "OrchestraCore", "OrchestraKafka", "OrchestraKernel", "OrchestraLocalBroker", "OrchestraLocalRegistry",
+                "OrchestraTesting", lifecycle, logging,
+            ], path: "Tests/Support"),
         module("FuzzSupport", [], path: "Tests/Fuzz/FuzzSupport"),
         executable(
             "broker-fuzz",
@@ -337,97 +345,136 @@ let package = Package(
             ],
             path: "Tests/Chaos/Grains"),
 
-        tests("ChannelTests", ["OrchestraCore", "OrchestraDiscord", "OrchestraWebSocket", nio]),
-        tests("OperationsTests", ["OrchestraTesting"]),
-        tests("KnowledgeTests", ["OrchestraGrains", "OrchestraKnowledge", "OrchestraPostgres", "OrchestraTesting"]),
-        tests("EvaluationsTests", ["OrchestraTesting"]),
-        tests("MarkdownTests", ["OrchestraCore", "OrchestraMarkdown"]),
-        tests("TeamsTests", ["OrchestraTesting"]),
-        tests("StateStoreTests", ["OrchestraCore", "OrchestraStateStore"]),
-        tests("CoreTests", ["OrchestraCore"]),
+        // Unit tests.
+        tests("Grains", ["OrchestraTestSupport", "OrchestraTesting"], path: "SDK/Grains"),
+        tests("Testing", ["OrchestraTestSupport", "OrchestraTesting"], path: "SDK/Testing"),
         tests(
-            "AvroTests",
+            "Workflows",
             [
-                "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCompression", "OrchestraCore",
-                "OrchestraHTTPClient", "OrchestraRecords",
-            ]),
-        tests("TLSTests", ["OrchestraCOpenSSL", "OrchestraCertificates", "OrchestraTLS", nio, nioEmbedded]),
-        tests(
-            "EventLogTests",
-            [
-                "OrchestraCRdKafka", "OrchestraCore", "OrchestraKafka", "OrchestraLocalBroker", coreMetrics, logging,
-                metricsTestKit,
-            ]),
-        tests(
-            "TransportTests",
-            [
-                "OrchestraCertificates", "OrchestraCore", "OrchestraTransport", lifecycle,
-                logging, nio, nioPosix,
-            ]),
-        tests("PlacementTests", ["OrchestraCore", "OrchestraPlacement"]),
-        tests("MembershipTests", ["OrchestraMembership", "OrchestraCore"]),
-        tests(
-            "MembershipNetworkTests",
-            [
-                "OrchestraCore", "OrchestraMembership", "OrchestraMembershipNetwork", "OrchestraTransport", coreMetrics,
-                lifecycle, logging, metricsTestKit, nio,
-            ]),
-        tests(
-            "SimulationTests",
-            ["OrchestraMembership", "OrchestraOwnershipSimulation", "OrchestraCore", "OrchestraSimulation"]),
-        tests(
-            "LocalBrokerTests",
-            ["OrchestraCore", "OrchestraLocalBroker", deque, grdb, logging, nio, nioPosix]),
-        tests(
-            "LocalRegistryTests",
-            [
-                "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraHTTPClient", "OrchestraLocalRegistry", grdb,
-                lifecycle, logging,
-            ]),
-        tests(
-            "SiloTests",
-            [
-                "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore", "OrchestraKafka", "OrchestraGrains",
-                "OrchestraHTTPClient", "OrchestraLocalBroker", "OrchestraLocalRegistry", "OrchestraPlacement",
-                "OrchestraRecords", "OrchestraSilo", "OrchestraTesting", "OrchestraWorkflows",
-                deque, grdb, lifecycle, logging,
-            ], exclude: ["WrittenData"]),
-        tests(
-            "OrchestraTestingTests",
-            [
-                "OrchestraAgents", "OrchestraBackup", "OrchestraBlobStores", "OrchestraCore", "OrchestraGrains",
-                "OrchestraKafka", "OrchestraKernel", "OrchestraModels", "OrchestraSilo", "OrchestraTesting",
+                "OrchestraCore", "OrchestraGrains", "OrchestraSilo", "OrchestraTestSupport", "OrchestraTesting",
                 "OrchestraWorkflows",
-            ]),
+            ], path: "SDK/Workflows"),
         tests(
-            "AgentsTests",
+            "Agents",
             [
-                "OrchestraAgentFiles", "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore",
-                "OrchestraKafka", "OrchestraGrains", "OrchestraHTTPClient", "OrchestraKernel",
-                "OrchestraLocalBroker", "OrchestraLocalRegistry", "OrchestraModels", "OrchestraRecords",
-                "OrchestraSilo", "OrchestraWorkflows", lifecycle, logging, metricsTestKit, nio,
-                nioPosix,
-            ]),
+                "OrchestraAgents", "OrchestraCore", "OrchestraGrains", "OrchestraHTTPClient", "OrchestraKernel",
+                "OrchestraModels", "OrchestraRecords", "OrchestraSilo", "OrchestraTestSupport", "OrchestraTesting",
+                "OrchestraWorkflows", logging,
+            ], path: "Agents", exclude: ["Kernel", "Models", "Worker"]),
         tests(
-            "GatewayTests",
+            "Kernel",
+            ["OrchestraAgents", "OrchestraCore", "OrchestraKernel", "OrchestraModels", "OrchestraTestSupport"],
+            path: "Agents/Kernel"),
+        tests(
+            "Models",
             [
-                "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCOpenSSL",
-                "OrchestraCertificates", "OrchestraCore", "OrchestraKafka", "OrchestraGateway", "OrchestraGrains",
-                "OrchestraHTTPClient", "OrchestraLocalBroker", "OrchestraLocalRegistry", "OrchestraModels",
-                "OrchestraRecords", "OrchestraSilo", "OrchestraTLS", "OrchestraTesting",
-                "OrchestraTransport", "OrchestraWorkflows", crypto, hummingbird, lifecycle, logging, nio, nioEmbedded,
-                nioPosix,
-            ]),
+                "OrchestraAgents", "OrchestraCore", "OrchestraHTTPClient", "OrchestraKernel", "OrchestraModels",
+                "OrchestraTestSupport",
+            ], path: "Agents/Models"),
         tests(
-            "OrchestraTests",
+            "Worker",
             [
-                "Orchestra", "OrchestraAgents", "OrchestraCLI", "OrchestraCore", "OrchestraGateway",
-                "OrchestraHTTPClient", "OrchestraNode", "OrchestraRecords", "OrchestraSilo", "OrchestraTransport",
-                "OrchestraWorkflows", argumentParser, coreMetrics, lifecycle, logging,
-            ]),
+                "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore", "OrchestraHTTPClient",
+                "OrchestraKafka", "OrchestraKernel", "OrchestraModels", "OrchestraRecords", "OrchestraTestSupport",
+                "OrchestraWorker", lifecycle, logging, metricsTestKit,
+            ], path: "Agents/Worker"),
         tests(
-            "ClusterTests", ["OrchestraHTTPClient", "OrchestraCommand"],
-            exclude: ["ledger.py", "metrics.py", "poison.py"]),
+            "AgentFiles", ["OrchestraAgentFiles", "OrchestraAgents", "OrchestraCore", "OrchestraModels"],
+            path: "Features/AgentFiles"),
+        tests("Evaluations", ["OrchestraTesting"], path: "Features/Evaluations"),
+        tests(
+            "Knowledge", ["OrchestraGrains", "OrchestraKnowledge", "OrchestraPostgres", "OrchestraTesting"],
+            path: "Features/Knowledge"),
+        tests("Operations", ["OrchestraTesting"], path: "Features/Operations"),
+        tests("Teams", ["OrchestraTesting"], path: "Features/Teams"),
+        tests(
+            "Silo",
+            [
+                "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore", "OrchestraGrains", "OrchestraHTTPClient",
+                "OrchestraKafka", "OrchestraPlacement", "OrchestraRecords", "OrchestraSilo", "OrchestraTestSupport",
+                "OrchestraTesting", "OrchestraWorkflows", deque, grdb, lifecycle, logging,
+            ], path: "Silo/Runtime", exclude: ["WrittenData"]),
+        tests("StateStore", ["OrchestraCore", "OrchestraStateStore"], path: "Silo/StateStore"),
+        tests(
+            "MembershipNetwork",
+            [
+                "OrchestraCore", "OrchestraMembership", "OrchestraMembershipNetwork", "OrchestraTestSupport",
+                "OrchestraTransport", coreMetrics, lifecycle, logging, metricsTestKit, nio,
+            ], path: "Membership/Network"),
+        tests("Membership", ["OrchestraCore", "OrchestraMembership"], path: "Membership/Protocol"),
+        tests("Placement", ["OrchestraCore", "OrchestraPlacement"], path: "Placement"),
+        tests("Discord", ["OrchestraCore", "OrchestraDiscord"], path: "Gateway/Discord"),
+        tests(
+            "Gateway",
+            [
+                "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCOpenSSL", "OrchestraCore",
+                "OrchestraGateway", "OrchestraGrains", "OrchestraHTTPClient", "OrchestraKafka", "OrchestraLocalBroker",
+                "OrchestraModels", "OrchestraRecords", "OrchestraSilo", "OrchestraTLS", "OrchestraTestSupport",
+                "OrchestraTesting", "OrchestraTransport", "OrchestraWorkflows", crypto, hummingbird, lifecycle, logging,
+                nio, nioEmbedded, nioPosix,
+            ], path: "Gateway/Server"),
+        tests(
+            "CLI",
+            [
+                "Orchestra", "OrchestraAgents", "OrchestraCLI", "OrchestraCore", "OrchestraHTTPClient", "OrchestraNode",
+                "OrchestraSilo", "OrchestraTestSupport", "OrchestraTransport", "OrchestraWorkflows", argumentParser,
+            ], path: "Hosting/CLI"),
+        tests(
+            "Node",
+            [
+                "Orchestra", "OrchestraCLI", "OrchestraCore", "OrchestraGateway", "OrchestraHTTPClient",
+                "OrchestraNode", "OrchestraRecords", "OrchestraSilo", "OrchestraTestSupport", "OrchestraTransport",
+                argumentParser, coreMetrics, lifecycle, logging,
+            ], path: "Hosting/Node"),
+        tests(
+            "LocalBroker",
+            ["OrchestraCore", "OrchestraLocalBroker", "OrchestraTestSupport", deque, grdb, logging, nio, nioPosix],
+            path: "Development/LocalBroker"),
+        tests(
+            "LocalRegistry",
+            [
+                "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraHTTPClient", "OrchestraLocalRegistry",
+                "OrchestraTestSupport", grdb, lifecycle, logging,
+            ], path: "Development/LocalRegistry"),
+        tests("Avro", ["OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore"], path: "Support/Avro"),
+        tests(
+            "AvroRegistry",
+            [
+                "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore", "OrchestraHTTPClient", "OrchestraRecords",
+                "OrchestraTestSupport",
+            ], path: "Support/AvroRegistry"),
+        tests(
+            "Compression", ["OrchestraCompression", "OrchestraCore", "OrchestraTestSupport"],
+            path: "Support/Compression"),
+        tests(
+            "Core", ["OrchestraCore", "OrchestraGrains", "OrchestraRecords", "OrchestraSilo", "OrchestraWorkflows"],
+            path: "Support/Core"),
+        tests("HTTPClient", ["OrchestraHTTPClient", "OrchestraTestSupport"], path: "Support/HTTPClient"),
+        tests(
+            "Kafka",
+            [
+                "OrchestraCRdKafka", "OrchestraCore", "OrchestraKafka", "OrchestraLocalBroker", "OrchestraTestSupport",
+                coreMetrics, logging, metricsTestKit,
+            ], path: "Support/Kafka"),
+        tests("Markdown", ["OrchestraCore", "OrchestraMarkdown"], path: "Support/Markdown"),
+        tests(
+            "TLS", ["OrchestraCOpenSSL", "OrchestraTLS", "OrchestraTestSupport", nio, nioEmbedded], path: "Support/TLS"),
+        tests(
+            "Transport",
+            ["OrchestraCore", "OrchestraTestSupport", "OrchestraTransport", lifecycle, logging, nio, nioPosix],
+            path: "Support/Transport"),
+        tests("WebSocket", ["OrchestraWebSocket", nio], path: "Support/WebSocket"),
+
+        // Tests that span several modules.
+        .testTarget(
+            name: "SimulationTests",
+            dependencies: [
+                "OrchestraCore", "OrchestraMembership", "OrchestraOwnershipSimulation", "OrchestraSimulation",
+                "OrchestraTestSupport",
+            ], path: "Tests/Simulation/Tests", swiftSettings: settings),
+        .testTarget(
+            name: "ClusterTests", dependencies: ["OrchestraHTTPClient", "OrchestraCommand"],
+            exclude: ["ledger.py", "metrics.py", "poison.py"], swiftSettings: settings),
     ],
     swiftLanguageModes: [.v6]
 )
