@@ -1,4 +1,4 @@
-#if DEBUG
+#if DEBUG && canImport(Glibc)
     import Foundation
     import OrchestraFuzzSupport
     import Glibc

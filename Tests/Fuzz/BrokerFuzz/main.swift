@@ -10,7 +10,9 @@
 // The fuzzer uses internal declarations, so it requires a debug build. To enable the address sanitizer, run
 // `swift build --sanitize=address --product broker-fuzz`.
 
-#if DEBUG
+#if !canImport(Glibc)
+    print("broker-fuzz: This fuzzer runs only on Linux.")
+#elseif DEBUG
     import Foundation
     import OrchestraFuzzSupport
     import OrchestraCore

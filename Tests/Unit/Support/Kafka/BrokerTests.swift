@@ -201,29 +201,31 @@ struct BrokerTests {
         }
     }
 
-    /// Each record is its own batch, so several batches are written but unacknowledged whenever the connection breaks.
-    @Test func lostAcknowledgementsCauseNoDuplicatesOrReordering() async throws {
-        try await TestBroker.with { broker in
-            try await broker.create(topic)
-            let producer = try Producer(
-                await broker.configuration(properties: ["batch.num.messages": "1"]), logger: quiet)
-            let consumer = try PartitionConsumer(
-                await broker.configuration(), isolation: .readUncommitted, logger: quiet)
-            let stream = try await consumer.open([partition: .beginning])
-            let expected = (0..<3_000).map { "\($0)" }
-            async let outcomes = producer.send(expected.map { .text($0, to: "t") })
-            var broken = 0
-            for _ in 0..<3 {
-                _ = try await stream.records(100)
-                broken += await broker.breakConnections()
+    #if os(Linux)
+        /// Each record is its own batch, so several batches are written but unacknowledged whenever the connection breaks.
+        @Test func lostAcknowledgementsCauseNoDuplicatesOrReordering() async throws {
+            try await TestBroker.with { broker in
+                try await broker.create(topic)
+                let producer = try Producer(
+                    await broker.configuration(properties: ["batch.num.messages": "1"]), logger: quiet)
+                let consumer = try PartitionConsumer(
+                    await broker.configuration(), isolation: .readUncommitted, logger: quiet)
+                let stream = try await consumer.open([partition: .beginning])
+                let expected = (0..<3_000).map { "\($0)" }
+                async let outcomes = producer.send(expected.map { .text($0, to: "t") })
+                var broken = 0
+                for _ in 0..<3 {
+                    _ = try await stream.records(100)
+                    broken += await broker.breakConnections()
+                }
+                #expect(broken >= 2, "The producer's and the consumer's connections must each break at least once.")
+                #expect(try await outcomes.map { try $0.get() } == Array(0..<3_000))
+                #expect(try await all(broker, .readUncommitted) == expected)
+                await consumer.close()
+                await producer.close(timeout: .seconds(5))
             }
-            #expect(broken >= 2, "The producer's and the consumer's connections must each break at least once.")
-            #expect(try await outcomes.map { try $0.get() } == Array(0..<3_000))
-            #expect(try await all(broker, .readUncommitted) == expected)
-            await consumer.close()
-            await producer.close(timeout: .seconds(5))
         }
-    }
+    #endif
 
     @Test func idleReaderReceivesRecordWithinMilliseconds() async throws {
         try await TestBroker.with { broker in
@@ -317,36 +319,38 @@ struct BrokerTests {
         }
     }
 
-    @Test func slowReaderOfLargeRecordsUsesBoundedMemory() async throws {
-        try await TestBroker.with { broker in
-            try await broker.create(TopicSpecification(name: "m", partitions: 16))
-            let producer = try Producer(await broker.configuration(), logger: quiet)
-            let value = (0..<1_000_000).map { UInt8(truncatingIfNeeded: $0 &* 131) }
-            for index in 0..<96 {
-                _ = try await producer.send(
-                    ProducerRecord(topic: "m", partition: Int32(index % 16), key: nil, value: value[...]))
-            }
-            await producer.close(timeout: .seconds(5))
-            let consumer = try PartitionConsumer(
-                await broker.configuration(), isolation: .readCommitted, logger: quiet)
-            let before = try residentMegabytes()
-            let starts = (0..<16).map { (TopicPartition(topic: "m", partition: Int32($0)), StartOffset.beginning) }
-            let stream = try await consumer.open(Dictionary(uniqueKeysWithValues: starts))
-            var peak = 0
-            var count = 0
-            while count < 96 {
-                for case .record(let record) in try await stream.next(maximumRecords: 1) {
-                    #expect(record.value?.count == value.count)
-                    count += 1
-                    // Simulate a slow reader, so that librdkafka has time to prefetch as much as it can.
-                    try await Task.sleep(for: .milliseconds(10))
-                    peak = max(peak, try residentMegabytes())
+    #if os(Linux)
+        @Test func slowReaderOfLargeRecordsUsesBoundedMemory() async throws {
+            try await TestBroker.with { broker in
+                try await broker.create(TopicSpecification(name: "m", partitions: 16))
+                let producer = try Producer(await broker.configuration(), logger: quiet)
+                let value = (0..<1_000_000).map { UInt8(truncatingIfNeeded: $0 &* 131) }
+                for index in 0..<96 {
+                    _ = try await producer.send(
+                        ProducerRecord(topic: "m", partition: Int32(index % 16), key: nil, value: value[...]))
                 }
+                await producer.close(timeout: .seconds(5))
+                let consumer = try PartitionConsumer(
+                    await broker.configuration(), isolation: .readCommitted, logger: quiet)
+                let before = try residentMegabytes()
+                let starts = (0..<16).map { (TopicPartition(topic: "m", partition: Int32($0)), StartOffset.beginning) }
+                let stream = try await consumer.open(Dictionary(uniqueKeysWithValues: starts))
+                var peak = 0
+                var count = 0
+                while count < 96 {
+                    for case .record(let record) in try await stream.next(maximumRecords: 1) {
+                        #expect(record.value?.count == value.count)
+                        count += 1
+                        // Simulate a slow reader, so that librdkafka has time to prefetch as much as it can.
+                        try await Task.sleep(for: .milliseconds(10))
+                        peak = max(peak, try residentMegabytes())
+                    }
+                }
+                #expect(peak - before < 100, "Memory grew from \(before) MB to a peak of \(peak) MB.")
+                await consumer.close()
             }
-            #expect(peak - before < 100, "Memory grew from \(before) MB to a peak of \(peak) MB.")
-            await consumer.close()
         }
-    }
+    #endif
 }
 
 /// Records the assignments and records that the members of a group receive.

@@ -84,8 +84,10 @@ extension ConsumedRecord {
     var text: String? { value.map { String(decoding: $0, as: UTF8.self) } }
 }
 
-/// Returns the resident memory of this process, in MB.
-func residentMegabytes() throws -> Int {
-    let pages = try String(contentsOfFile: "/proc/self/statm", encoding: .utf8).split(separator: " ")
-    return (Int(pages[1]) ?? 0) * 4096 / 1_000_000
-}
+#if os(Linux)
+    /// Returns the resident memory of this process, in MB.
+    func residentMegabytes() throws -> Int {
+        let pages = try String(contentsOfFile: "/proc/self/statm", encoding: .utf8).split(separator: " ")
+        return (Int(pages[1]) ?? 0) * 4096 / 1_000_000
+    }
+#endif

@@ -49,23 +49,25 @@ actor TestBroker {
         running = nil
     }
 
-    /// Simulates a network failure by shutting down this process's connections to the broker.
-    ///
-    /// Stopping the broker is not equivalent, because it would first respond to the requests that it has accepted.
-    ///
-    /// - Returns: The number of connections that were shut down.
-    func breakConnections() -> Int {
-        let descriptors = (try? FileManager.default.contentsOfDirectory(atPath: "/proc/self/fd")) ?? []
-        return descriptors.compactMap(Int32.init).count { descriptor in
-            var peer = sockaddr_in()
-            var size = socklen_t(MemoryLayout<sockaddr_in>.size)
-            let failed = withUnsafeMutablePointer(to: &peer) {
-                $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { getpeername(descriptor, $0, &size) }
+    #if os(Linux)
+        /// Simulates a network failure by shutting down this process's connections to the broker.
+        ///
+        /// Stopping the broker is not equivalent, because it would first respond to the requests that it has accepted.
+        ///
+        /// - Returns: The number of connections that were shut down.
+        func breakConnections() -> Int {
+            let descriptors = (try? FileManager.default.contentsOfDirectory(atPath: "/proc/self/fd")) ?? []
+            return descriptors.compactMap(Int32.init).count { descriptor in
+                var peer = sockaddr_in()
+                var size = socklen_t(MemoryLayout<sockaddr_in>.size)
+                let failed = withUnsafeMutablePointer(to: &peer) {
+                    $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { getpeername(descriptor, $0, &size) }
+                }
+                guard failed == 0, peer.sin_family == AF_INET, peer.sin_port.bigEndian == port else { return false }
+                return shutdown(descriptor, Int32(SHUT_RDWR)) == 0
             }
-            guard failed == 0, peer.sin_family == AF_INET, peer.sin_port.bigEndian == port else { return false }
-            return shutdown(descriptor, Int32(SHUT_RDWR)) == 0
         }
-    }
+    #endif
 
     func configuration(_ clientID: String = "test", properties: [String: String] = [:]) -> KafkaConfiguration {
         KafkaConfiguration(bootstrapServers: "127.0.0.1:\(port)", clientID: clientID, properties: properties)

@@ -1,4 +1,4 @@
-import Glibc
+import Foundation
 import OrchestraCOpenSSL
 import OrchestraTLS
 import Testing

@@ -67,16 +67,18 @@ import Testing
         #expect(result.messages == [.ready(["kafka": "h:1"]), .failed("port taken")])
     }
 
-    @Test func childHasOwnProcessGroupAndNoExtraDescriptors() async throws {
-        let held = open("/dev/null", O_RDONLY | O_CLOEXEC)
-        defer { close(held) }
-        let result = try await run("cut -d ' ' -f 5 /proc/$$/stat; echo $$; ls /proc/$$/fd")
-        try #require(result.log.count > 2)
-        #expect(result.log[0] == result.log[1])
-        // A shell may use descriptors from 10 upward internally.
-        let descriptors = result.log[2...].compactMap { Int($0) }.filter { $0 < 10 }
-        #expect(descriptors == [0, 1, 2, 3])
-    }
+    #if os(Linux)
+        @Test func childHasOwnProcessGroupAndNoExtraDescriptors() async throws {
+            let held = open("/dev/null", O_RDONLY | O_CLOEXEC)
+            defer { close(held) }
+            let result = try await run("cut -d ' ' -f 5 /proc/$$/stat; echo $$; ls /proc/$$/fd")
+            try #require(result.log.count > 2)
+            #expect(result.log[0] == result.log[1])
+            // A shell may use descriptors from 10 upward internally.
+            let descriptors = result.log[2...].compactMap { Int($0) }.filter { $0 < 10 }
+            #expect(descriptors == [0, 1, 2, 3])
+        }
+    #endif
 
     @Test func terminatedChildReportsSignal() async throws {
         let result = try await run("echo up; exec sleep 600") { child, log, _ in
