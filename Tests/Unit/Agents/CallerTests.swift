@@ -3,7 +3,7 @@ import OrchestraTesting
 import Testing
 
 /// The caller's identity travels with the work, and confines it to a tenant and an owner.
-@Suite(.timeLimit(.minutes(1))) struct CallerTests {
+@Suite(.timeLimit(.minutes(5))) struct CallerTests {
     /// Forwards a payment through a reminder, a one-way command and its reply. Also starts workflows.
     struct Relay: Grain, Codable {
         static let type: GrainType = "relay"

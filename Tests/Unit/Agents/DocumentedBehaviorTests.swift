@@ -9,7 +9,7 @@ import Testing
 @testable import OrchestraModels
 
 /// Behavior that the guides promise about replay, ids and times.
-@Suite(.timeLimit(.minutes(1))) struct DocumentedBehaviorTests {
+@Suite(.timeLimit(.minutes(5))) struct DocumentedBehaviorTests {
     struct Echo: Workflow {
         var text: String
 

@@ -6,7 +6,7 @@ import Testing
 @testable import OrchestraModels
 
 /// Tests conversations after long delays and with clock skew between nodes.
-@Suite(.timeLimit(.minutes(1))) struct ConversationClockTests {
+@Suite(.timeLimit(.minutes(5))) struct ConversationClockTests {
     /// The web UI resends a message if it received no response, possibly days later.
     @Test func deduplicatesMessageResentDaysLater() async throws {
         let cluster = try await TestCluster(

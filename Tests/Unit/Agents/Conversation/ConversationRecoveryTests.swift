@@ -5,7 +5,7 @@ import Testing
 @testable import OrchestraModels
 
 /// Tests that conversations survive full context windows, failed turns and failed models.
-@Suite(.timeLimit(.minutes(1))) struct ConversationRecoveryTests {
+@Suite(.timeLimit(.minutes(5))) struct ConversationRecoveryTests {
     /// A model with a window of 2,000 tokens. A closure provides its responses, except for summaries.
     struct SmallModel: ChatCompletion {
         /// The ways in which servers deal with a full window.

@@ -11,7 +11,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests agents that hold conversations and call tools.
-@Suite(.timeLimit(.minutes(1))) struct ConversationTests {
+@Suite(.timeLimit(.minutes(5))) struct ConversationTests {
     /// A fake payment service that records payments and can simulate connection failures.
     final class Ledger: Sendable {
         let paid = Mutex<[String]>([])

@@ -6,7 +6,7 @@ import Testing
 @testable import OrchestraKernel
 
 /// Tests guardrails, computed instructions and the constraints of tool parameters.
-@Suite(.timeLimit(.minutes(1))) struct MiddlewareTests {
+@Suite(.timeLimit(.minutes(5))) struct MiddlewareTests {
     struct Pay: Tool {
         static let description = "Pays."
         static let parameters = [

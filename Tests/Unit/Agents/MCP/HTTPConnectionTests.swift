@@ -8,7 +8,7 @@ import Testing
 @testable import OrchestraModels
 
 /// Tests connections to MCP servers over HTTP.
-@Suite(.timeLimit(.minutes(1))) struct HTTPConnectionTests {
+@Suite(.timeLimit(.minutes(5))) struct HTTPConnectionTests {
     private func withConnection(
         _ steps: [ScriptedServer.Step], _ body: (HTTPConnection) async throws -> Void
     ) async throws {

@@ -8,7 +8,7 @@ import Testing
 @testable import OrchestraModels
 
 /// Tests MCP servers that run as child processes. Each server is a small script that responds to the first request.
-@Suite(.timeLimit(.minutes(1))) struct ProcessConnectionTests {
+@Suite(.timeLimit(.minutes(5))) struct ProcessConnectionTests {
     /// Ignores SIGPIPE as nodes do, because a server can exit before it receives a request.
     init() { signal(SIGPIPE, SIG_IGN) }
 

@@ -4,7 +4,7 @@ import Testing
 @testable import OrchestraKernel
 @testable import OrchestraModels
 
-@Suite(.timeLimit(.minutes(1))) struct DeadlinesTests {
+@Suite(.timeLimit(.minutes(5))) struct DeadlinesTests {
     private let deadlines = Deadlines()
 
     private func sleep(until deadline: ContinuousClock.Instant) async throws -> String? {

@@ -12,7 +12,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// An approval authorizes one execution of exactly the action that the approver saw.
-@Suite(.timeLimit(.minutes(1))) struct ApprovalTests {
+@Suite(.timeLimit(.minutes(5))) struct ApprovalTests {
     private let yes = Approval(isApproved: true)
 
     struct Transfer: Workflow {

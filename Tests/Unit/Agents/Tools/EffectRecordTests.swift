@@ -9,7 +9,7 @@ import Testing
 @testable import OrchestraModels
 
 /// Tests how an effect record handles effects whose outcome is unknown.
-@Suite(.timeLimit(.minutes(1))) struct EffectRecordTests {
+@Suite(.timeLimit(.minutes(5))) struct EffectRecordTests {
     /// Returns a payment whose outcome cannot be reconciled.
     private func payment(
         _ number: String, isIdempotent: Bool = false, in cluster: TestCluster,

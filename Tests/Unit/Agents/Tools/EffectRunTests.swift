@@ -80,7 +80,7 @@ import Testing
             effect: nil, approval: nil, arguments: "{}",
             run: { _ in
                 count.add(1, ordering: .relaxed)
-                try await Task.sleep(for: .seconds(60))
+                try await Task.sleep(for: .seconds(3_600))
                 return "paid"
             }, reconcile: { _ in .unknown }, isUntouchedIfUnavailable: true)
         let cluster = OrchestraClient(handler: TakenOverRecord())

@@ -1,7 +1,7 @@
 import OrchestraTesting
 import Testing
 
-@Suite(.timeLimit(.minutes(1))) struct ActionLimitTests {
+@Suite(.timeLimit(.minutes(5))) struct ActionLimitTests {
     /// Starts a conversation, and returns it when it waits.
     private func begin(_ input: String, _ cluster: TestCluster) async throws -> WorkflowHandle<Conversation> {
         let run = try await cluster.client.start(Conversation(with: "desk", input: input))

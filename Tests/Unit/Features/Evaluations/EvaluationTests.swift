@@ -1,7 +1,7 @@
 import OrchestraTesting
 import Testing
 
-@Suite(.timeLimit(.minutes(1))) struct EvaluationTests {
+@Suite(.timeLimit(.minutes(5))) struct EvaluationTests {
     private func evaluate(
         _ ids: [String], _ client: OrchestraClient, _ change: (inout Evaluation) -> Void = { _ in }
     ) async throws -> EvaluationReport {

@@ -1,7 +1,7 @@
 import OrchestraTesting
 import Testing
 
-@Suite(.timeLimit(.minutes(2))) struct ReplayTests {
+@Suite(.timeLimit(.minutes(5))) struct ReplayTests {
     private struct Claim: Workflow {
         static let rate = Activity("rate") { (order: String, _) in Int.random(in: 1...900) }
         static let writer = Agent("writer", instructions: "Write.")

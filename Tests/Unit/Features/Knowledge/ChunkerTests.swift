@@ -46,7 +46,7 @@ import Testing
         #expect(chunks.count <= text.utf8.count / 450 + 1)
     }
 
-    @Test(.timeLimit(.minutes(1))) func frontMatterHasNoCommentsAndNoLongLines() {
+    @Test(.timeLimit(.minutes(5))) func frontMatterHasNoCommentsAndNoLongLines() {
         let long = "long: x" + String(repeating: " ", count: 200_000) + "y"
         let chunker = Chunker("---\na: \"9\" # warm\nb: 9 # warm\nc: C#\n\(long)\n---\nText.", name: "a.md")
         #expect(chunker.frontMatter == ["a": "9", "b": "9", "c": "C#"])

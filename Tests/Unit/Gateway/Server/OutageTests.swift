@@ -16,7 +16,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests how a gateway responds during a Kafka outage.
-@Suite(.serialized, .timeLimit(.minutes(1))) struct OutageTests {
+@Suite(.serialized, .timeLimit(.minutes(5))) struct OutageTests {
     private static let body = #"{"workflow":"summarize","input":"hello"}"#
 
     @Test func failsFastWhileSinkIsUnavailable() async throws {

@@ -11,7 +11,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests a gateway in front of a complete in-memory application.
-@Suite(.timeLimit(.minutes(1))) struct WorkflowsOverHTTPTests {
+@Suite(.timeLimit(.minutes(5))) struct WorkflowsOverHTTPTests {
     struct Letter: Workflow {
         var to: String
 

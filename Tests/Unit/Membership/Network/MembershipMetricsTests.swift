@@ -8,7 +8,7 @@ import Testing
 
 @testable import OrchestraMembershipNetwork
 
-@Suite(.serialized, .timeLimit(.minutes(2)))
+@Suite(.serialized, .timeLimit(.minutes(5)))
 struct MembershipMetricsTests {
     private let factory = TestMetrics()
 

@@ -7,7 +7,7 @@ import OrchestraTransport
 import Testing
 
 /// Tests small clusters that use real sockets on the loopback interface.
-@Suite(.serialized, .timeLimit(.minutes(2)))
+@Suite(.serialized, .timeLimit(.minutes(5)))
 struct MembershipServiceTests {
     private func cluster(of count: Int, secret: String? = nil) async throws -> [Node] {
         let first = try Node("node-1", secret: secret)

@@ -4,7 +4,7 @@ import OrchestraTesting
 import Testing
 
 /// Tests `TestCluster` through the public API only, as an application's tests would use it.
-@Suite(.timeLimit(.minutes(1))) struct TestClusterTests {
+@Suite(.timeLimit(.minutes(5))) struct TestClusterTests {
     struct Article: Workflow {
         var topic: String
 

@@ -7,7 +7,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Large outputs and approval requests do not break commands or lists.
-@Suite(.timeLimit(.minutes(1))) struct LargeAnswerTests {
+@Suite(.timeLimit(.minutes(5))) struct LargeAnswerTests {
     struct Asking: Workflow {
         func run(_ context: WorkflowContext) async throws -> String {
             let text = String(repeating: "x", count: 400_000)

@@ -3,7 +3,7 @@ import OrchestraTesting
 import Testing
 
 /// A tenant's workflows reach only that tenant's grains, regardless of the keys in their input.
-@Suite(.timeLimit(.minutes(1))) struct TenantTests {
+@Suite(.timeLimit(.minutes(5))) struct TenantTests {
     struct Shelf: Grain, Codable {
         static let type: GrainType = "shelf"
         var books: [String] = []

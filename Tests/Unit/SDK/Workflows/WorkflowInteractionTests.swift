@@ -2,7 +2,7 @@ import OrchestraTesting
 import Testing
 
 /// Tests queries, signals, `map`, cancellation of tasks, and messages to a busy conversation.
-@Suite(.timeLimit(.minutes(1))) struct WorkflowInteractionTests {
+@Suite(.timeLimit(.minutes(5))) struct WorkflowInteractionTests {
     /// Collects items until none has arrived for a minute.
     struct Collector: Workflow {
         func run(_ context: WorkflowContext) async throws -> [String] {

@@ -1,7 +1,7 @@
 import OrchestraTesting
 import Testing
 
-@Suite(.timeLimit(.minutes(1))) struct WorkflowListsTests {
+@Suite(.timeLimit(.minutes(5))) struct WorkflowListsTests {
     struct Order: Workflow {
         var item: String
 

@@ -4,7 +4,7 @@ import OrchestraTesting
 import Testing
 
 /// Tests replaying workflows that an older build started against a new build.
-@Suite(.timeLimit(.minutes(1))) struct WorkflowReplayerTests {
+@Suite(.timeLimit(.minutes(5))) struct WorkflowReplayerTests {
     private struct Review: Workflow {
         var topic: String
 

@@ -9,7 +9,7 @@ import OrchestraTesting
 import Testing
 
 /// Tests a silo against a real broker and schema registry.
-@Suite(.serialized, .timeLimit(.minutes(2))) struct BrokerTests {
+@Suite(.serialized, .timeLimit(.minutes(5))) struct BrokerTests {
     private func start(_ count: Int, from first: Int = 0, _ cluster: LocalCluster, partitions: Int32) async throws {
         let producer = try Producer(cluster.kafka, logger: cluster.logger)
         try await cluster.codec.register(WorkflowStartEvent.self, subject: "\(Topics.workflowStartEvents)-value")

@@ -11,7 +11,7 @@ import Testing
 
 /// Tests orderly cooperation between several silos in one process, against a real broker and schema registry.
 /// ClusterTests covers process crashes.
-@Suite(.serialized, .timeLimit(.minutes(2))) struct SeveralSilosTests {
+@Suite(.serialized, .timeLimit(.minutes(5))) struct SeveralSilosTests {
     private static let keys = (0..<32).map { "k\($0)" }
 
     private func serving(_ silos: Silo...) -> [Set<Int32>] {

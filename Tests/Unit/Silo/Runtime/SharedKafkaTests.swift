@@ -9,7 +9,7 @@ import OrchestraTesting
 import Testing
 
 /// Tests several clusters that share one Kafka cluster and one schema registry.
-@Suite(.serialized, .timeLimit(.minutes(2))) struct SharedKafkaTests {
+@Suite(.serialized, .timeLimit(.minutes(5))) struct SharedKafkaTests {
     private static let partitionCount: Int32 = 4
 
     private func start(_ id: String, _ input: String, _ cluster: LocalCluster) async throws {

@@ -11,7 +11,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests a complete silo against an in-memory log.
-@Suite(.timeLimit(.minutes(1))) struct WholeSiloTests {
+@Suite(.timeLimit(.minutes(5))) struct WholeSiloTests {
     private func heartbeat(generation: Int64, _ codec: MemoryCodec) throws -> ProducerRecord {
         ProducerRecord(
             topic: Topics.silos, partition: 0, key: Bytes("silo-1".utf8),

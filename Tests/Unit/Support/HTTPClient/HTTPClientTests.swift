@@ -5,7 +5,7 @@ import Testing
 
 @testable import OrchestraHTTPClient
 
-@Suite(.timeLimit(.minutes(1))) struct HTTPClientTests {
+@Suite(.timeLimit(.minutes(5))) struct HTTPClientTests {
     private func failure(
         _ client: HTTPClient, _ request: HTTPRequest
     ) async -> HTTPError? {

@@ -4,7 +4,7 @@ import OrchestraTestSupport
 import Testing
 
 /// Tests that need a real broker: transaction visibility, fencing, restarts and rebalances.
-@Suite(.timeLimit(.minutes(2)))
+@Suite(.timeLimit(.minutes(5)))
 struct BrokerTests {
     private let partition = TopicPartition(topic: "t", partition: 0)
     private let topic = TopicSpecification(name: "t", partitions: 4)

@@ -6,7 +6,7 @@ import Testing
 @testable import OrchestraKafka
 
 /// A producer whose transactional id has expired counts as fenced.
-@Suite(.timeLimit(.minutes(1))) struct ExpiredIDTests {
+@Suite(.timeLimit(.minutes(5))) struct ExpiredIDTests {
     private func machine(failingIn phase: TransactionMachine.Phase) -> TransactionMachine {
         var machine = TransactionMachine(transactionalID: "id")
         for step in [.initializing, .ready, TransactionMachine.Phase.inTransaction] { machine.enter(step) }

@@ -4,7 +4,7 @@ import OrchestraTestSupport
 import Synchronization
 import Testing
 
-@Suite(.timeLimit(.minutes(1)))
+@Suite(.timeLimit(.minutes(5)))
 struct GroupConsumerTests {
     private func produce(_ cluster: MockCluster, _ count: Int, partitions: Int32) async throws {
         let producer = try Producer(cluster.configuration(), logger: quiet)

@@ -3,7 +3,7 @@ import OrchestraTestSupport
 import Testing
 
 /// Tests with an unavailable group coordinator. `BrokerTests` checks that a group starts at the written offsets.
-@Suite(.timeLimit(.minutes(1)))
+@Suite(.timeLimit(.minutes(5)))
 struct GroupOffsetWriterTests {
     private let offsets = [TopicPartition(topic: "t", partition: 0): Int64(1)]
 

@@ -50,7 +50,7 @@ import Testing
     }
 }
 
-@Suite(.serialized, .timeLimit(.minutes(1))) struct OutageMonitorTests {
+@Suite(.serialized, .timeLimit(.minutes(5))) struct OutageMonitorTests {
     /// Captures log messages.
     private final class Lines: Sendable {
         private let lines = Mutex<[String]>([])

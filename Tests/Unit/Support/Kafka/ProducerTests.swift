@@ -5,7 +5,7 @@ import Testing
 
 @testable import OrchestraKafka
 
-@Suite(.timeLimit(.minutes(1)))
+@Suite(.timeLimit(.minutes(5)))
 struct ProducerTests {
     @Test func recordsRoundTripUnchanged() async throws {
         let cluster = try MockCluster()

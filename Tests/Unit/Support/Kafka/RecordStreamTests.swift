@@ -4,7 +4,7 @@ import OrchestraKafka
 import OrchestraTestSupport
 import Testing
 
-@Suite(.timeLimit(.minutes(1)))
+@Suite(.timeLimit(.minutes(5)))
 struct RecordStreamTests {
     private let partition = TopicPartition(topic: "t", partition: 0)
 

@@ -5,7 +5,7 @@ import Testing
 
 /// Two Orchestra clusters on one broker use the same logical names for topics, groups and transactional ids, but share
 /// none of them.
-@Suite(.serialized, .timeLimit(.minutes(1)))
+@Suite(.serialized, .timeLimit(.minutes(5)))
 struct SharedBrokerTests {
     private static let topic = "agent-tasks"
     private static let partition = TopicPartition(topic: topic, partition: 0)

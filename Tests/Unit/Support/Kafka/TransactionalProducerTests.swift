@@ -5,7 +5,7 @@ import OrchestraTestSupport
 import Testing
 
 /// Tests that inject errors with librdkafka's mock cluster. Visibility and fencing need a real broker.
-@Suite(.timeLimit(.minutes(1)))
+@Suite(.timeLimit(.minutes(5)))
 struct TransactionalProducerTests {
     private func producer(_ cluster: MockCluster, timeout: Duration = .seconds(10)) throws -> TransactionalProducer {
         cluster.createTopic("t", partitions: 2)

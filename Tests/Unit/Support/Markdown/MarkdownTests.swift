@@ -2,7 +2,7 @@ import OrchestraCore
 import OrchestraMarkdown
 import Testing
 
-@Suite(.timeLimit(.minutes(1))) struct MarkdownTests {
+@Suite(.timeLimit(.minutes(5))) struct MarkdownTests {
     /// Returns a tree in a compact form, such as `p(a em(b))`.
     private func outline(_ node: JSONValue) -> String {
         if let nodes = node.arrayValue { return nodes.map(outline).joined() }

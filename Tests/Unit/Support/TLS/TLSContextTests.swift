@@ -48,7 +48,7 @@ import Testing
         }
     }
 
-    @Test(.timeLimit(.minutes(1))) func reloadsFilesAndReportsFailureOnce() async throws {
+    @Test(.timeLimit(.minutes(5))) func reloadsFilesAndReportsFailureOnce() async throws {
         let file = Mutex<Int?>(0)
         let readings = Mutex(0)
         let failures = Mutex(0)

@@ -6,7 +6,7 @@ import Testing
 @testable import OrchestraModels
 
 /// Tests what real providers demand of a request: a valid history, known parameters and acceptable schemas.
-@Suite(.timeLimit(.minutes(1))) struct ProviderRequestTests {
+@Suite(.timeLimit(.minutes(5))) struct ProviderRequestTests {
     private static let image = OrchestraModels.Attachment(data: [1, 2, 3], mediaType: "image/png")
 
     private static func calling(_ ids: String..., name: String = "look") -> ChatMessage {

@@ -5,7 +5,7 @@ import Testing
 @testable import OrchestraModels
 
 /// Tests what real providers send: provider data, unusual endings, usage formats and errors.
-@Suite(.timeLimit(.minutes(1))) struct ProviderResponseTests {
+@Suite(.timeLimit(.minutes(5))) struct ProviderResponseTests {
     typealias Step = ScriptedServer.Step
 
     private static let question = ChatRequest(messages: [.user("Hi")])

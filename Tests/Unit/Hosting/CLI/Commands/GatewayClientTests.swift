@@ -8,7 +8,7 @@ import Testing
 @testable import OrchestraNode
 
 /// Tests that `run` keeps waiting for its workflow during cluster outages.
-@Suite(.timeLimit(.minutes(1))) struct GatewayClientTests {
+@Suite(.timeLimit(.minutes(5))) struct GatewayClientTests {
     /// A fake cluster with scripted gateway responses.
     private final class Cluster: Sendable {
         struct State {

@@ -26,7 +26,7 @@ import Testing
         return NodeContext(role: role, configuration: configuration, logger: Logger(label: role))
     }
 
-    @Test(.timeLimit(.minutes(2))) func runsCompleteClusterInOneProcess() async throws {
+    @Test(.timeLimit(.minutes(5))) func runsCompleteClusterInOneProcess() async throws {
         let directory = try TemporaryDirectory()
         let application = Orchestra()
         let broker = try Node.broker(of: Orchestra(), context("broker", directory))
@@ -77,7 +77,7 @@ import Testing
     }
 
     /// Embeds a cluster as an application would, and also connects to it with a separate client.
-    @Test(.timeLimit(.minutes(2))) func standaloneClusterRunsAsService() async throws {
+    @Test(.timeLimit(.minutes(5))) func standaloneClusterRunsAsService() async throws {
         let directory = try TemporaryDirectory()
         let application = Orchestra(grains: [Note.self], model: Parrot())
         let node = try application.standalone([

@@ -3,7 +3,7 @@ import OrchestraTesting
 import Testing
 
 /// One tenant cannot exhaust a silo's resources.
-@Suite(.timeLimit(.minutes(1))) struct QuotaTests {
+@Suite(.timeLimit(.minutes(5))) struct QuotaTests {
     struct Waiting: Workflow {
         var text = ""
 

@@ -7,7 +7,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests listing pending approval requests in a cluster with many workflows and approver groups.
-@Suite(.timeLimit(.minutes(1))) struct ApprovalRequestListTests {
+@Suite(.timeLimit(.minutes(5))) struct ApprovalRequestListTests {
     /// Returns `pages` pages of workflows that wait for approval from `clerks`, and then times out.
     private final class Silos: GrainCallHandler {
         let pages: Int

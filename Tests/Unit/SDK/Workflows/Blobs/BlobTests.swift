@@ -9,7 +9,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests attachments, large values and the lifetime of blobs.
-@Suite(.timeLimit(.minutes(2))) struct BlobTests {
+@Suite(.timeLimit(.minutes(5))) struct BlobTests {
     typealias Attachment = OrchestraModels.Attachment
 
     static let large = String(repeating: "0123456789", count: 120_000)

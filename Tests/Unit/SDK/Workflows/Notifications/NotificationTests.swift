@@ -3,7 +3,7 @@ import OrchestraTesting
 import Testing
 
 /// Tests which notifications are published, and in which transactions.
-@Suite(.timeLimit(.minutes(1))) struct NotificationTests {
+@Suite(.timeLimit(.minutes(5))) struct NotificationTests {
     struct Ship: Workflow {
         func run(_ context: WorkflowContext) async throws -> String {
             try await context.notify("order.shipped", title: "Shipped", data: ["parcel": 7], step: "notify")

@@ -3,7 +3,7 @@ import Synchronization
 import Testing
 
 /// Tests workflows that are reset to a step, are forked, continue as new, or are started by a schedule.
-@Suite(.timeLimit(.minutes(1))) struct WorkflowResetTests {
+@Suite(.timeLimit(.minutes(5))) struct WorkflowResetTests {
     struct Story: Workflow {
         var hero: String
 

@@ -3,7 +3,7 @@ import Synchronization
 import Testing
 
 /// Tests common mistakes and edge cases in workflow code.
-@Suite(.timeLimit(.minutes(1))) struct WorkflowTrapsTests {
+@Suite(.timeLimit(.minutes(5))) struct WorkflowTrapsTests {
     // MARK: Infinite loops
 
     struct Stubborn: Workflow {

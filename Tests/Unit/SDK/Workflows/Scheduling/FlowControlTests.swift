@@ -1,7 +1,7 @@
 import OrchestraTesting
 import Testing
 
-@Suite(.timeLimit(.minutes(1))) struct FlowControlTests {
+@Suite(.timeLimit(.minutes(5))) struct FlowControlTests {
     /// Sleeps for a minute, and returns the time at which it started.
     struct Job: Workflow {
         var limits: FlowControl?

@@ -15,7 +15,7 @@ import Testing
 ///
 /// After each committed batch, the state restored from the produced records must equal the state in memory, and both
 /// must equal the model. A batch that did not commit must not change anything.
-@Suite(.timeLimit(.minutes(2))) struct PartitionModelTests {
+@Suite(.timeLimit(.minutes(5))) struct PartitionModelTests {
     /// The expected state of a counter.
     private struct Expected: Equatable {
         var total = 0

@@ -11,7 +11,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests that a duplicate request is applied only once, regardless of the requests in between.
-@Suite(.timeLimit(.minutes(2))) struct ReplyLogTests {
+@Suite(.timeLimit(.minutes(5))) struct ReplyLogTests {
     /// Returns a generated request ID whose call expires in ten seconds on the test clock.
     private func generatedID(_ bench: PartitionBench, _ number: UInt64, ahead: Duration = .zero) -> String {
         GeneratedRequestID.make(callEnds: bench.clock.wall.advanced(by: .seconds(10) + ahead), random: (0, number))

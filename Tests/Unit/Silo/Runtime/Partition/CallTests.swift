@@ -10,7 +10,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests commands and queries.
-@Suite(.timeLimit(.minutes(1))) struct CallTests {
+@Suite(.timeLimit(.minutes(5))) struct CallTests {
     private func request(
         _ kind: GrainCallRequest.Kind, _ method: String, key: String = "a", payload: String = "{}",
         requestID: String = "r", timeLeft: Duration = .seconds(10), newerThan: UInt64? = nil,

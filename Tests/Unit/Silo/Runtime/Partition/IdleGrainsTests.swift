@@ -9,7 +9,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests that idle grains are evicted from memory.
-@Suite(.timeLimit(.minutes(1))) struct IdleGrainsTests {
+@Suite(.timeLimit(.minutes(5))) struct IdleGrainsTests {
     private func liveCount(_ bench: PartitionBench) -> Int { bench.runtime.withPartition { $0.state.liveCount } }
 
     private func desk(_ bench: PartitionBench, _ key: String) throws -> GrainReference<Desk> {

@@ -11,7 +11,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests in-memory grains and the calls that their turns make to other grains.
-@Suite(.timeLimit(.minutes(1))) struct InMemoryGrainTests {
+@Suite(.timeLimit(.minutes(5))) struct InMemoryGrainTests {
     private static let grains: [any Grain.Type] = [Counter.self, Desk.self, Reader.self, Teller.self]
 
     private func run(

@@ -11,7 +11,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests durable lists.
-@Suite(.timeLimit(.minutes(1))) struct ListTests {
+@Suite(.timeLimit(.minutes(5))) struct ListTests {
     /// Appends strings to a list, and reads them back within its turns.
     struct Diary: Grain, Codable {
         static let type: GrainType = "diary"

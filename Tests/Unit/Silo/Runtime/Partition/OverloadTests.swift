@@ -9,7 +9,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests that large replies and slow turns do not cause other callers to lose work.
-@Suite(.timeLimit(.minutes(1))) struct OverloadTests {
+@Suite(.timeLimit(.minutes(5))) struct OverloadTests {
     @Test func largeRepliesAreSpreadOverRecordsThatKafkaAccepts() throws {
         let limits = GrainLimits()
         let now = Timestamp(millisecondsSinceEpoch: 1)

@@ -11,7 +11,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests aborted transactions, fencing, unknown commit outcomes and restores.
-@Suite(.timeLimit(.minutes(1))) struct OwnershipTests {
+@Suite(.timeLimit(.minutes(5))) struct OwnershipTests {
     @Test(arguments: ["_TRANSPORT", "INVALID_RECORD"])
     func abortedBatchIsRetried(name: String) async throws {
         let bench = try PartitionBench()

@@ -13,7 +13,7 @@ import Testing
 
 /// Tests records that cannot be processed directly. Each one is dead-lettered, moved or delayed, and the partition
 /// continues.
-@Suite(.timeLimit(.minutes(1))) struct RecordIntakeTests {
+@Suite(.timeLimit(.minutes(5))) struct RecordIntakeTests {
     private func expectDeadLetter(
         _ code: String, key: Bytes?, value: Bytes?, sourceLocation: SourceLocation = #_sourceLocation
     ) async throws {

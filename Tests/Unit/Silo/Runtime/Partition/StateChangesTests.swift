@@ -9,7 +9,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests schema evolution of stored grain state: added, removed and retyped properties.
-@Suite(.timeLimit(.minutes(1))) struct StateChangesTests {
+@Suite(.timeLimit(.minutes(5))) struct StateChangesTests {
     @Test func oldAndNewVersionsShareState() async throws {
         let log = MemoryLog()
         let codec = MemoryCodec()

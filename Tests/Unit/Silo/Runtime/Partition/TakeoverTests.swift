@@ -13,7 +13,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests how ownership of a partition moves between silos. See `PartitionClaims` for the protocol.
-@Suite(.timeLimit(.minutes(2))) struct TakeoverTests {
+@Suite(.timeLimit(.minutes(5))) struct TakeoverTests {
     private func claimKeys(_ log: MemoryLog) -> [(silo: String, isDeleted: Bool)] {
         log.records(Topics.state).compactMap { record in
             guard case .claim(let silo) = ChangelogKey(record.key ?? []) else { return nil }

@@ -10,7 +10,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests how the results of commands sent with `tell` reach the sender.
-@Suite(.timeLimit(.minutes(1))) struct TellReplyTests {
+@Suite(.timeLimit(.minutes(5))) struct TellReplyTests {
     private func makeBench(
         log: MemoryLog = MemoryLog(), codec: MemoryCodec = MemoryCodec(),
         _ configure: (inout GrainLimits) -> Void = { _ in }

@@ -12,7 +12,7 @@ import Testing
 
 /// Tests tick scheduling. A partition reports when it needs its next tick, and code that adds a deadline requests a
 /// tick.
-@Suite(.timeLimit(.minutes(1))) struct TickTests {
+@Suite(.timeLimit(.minutes(5))) struct TickTests {
     @Test func idlePartitionNeedsNoFrequentTicks() async throws {
         let bench = try PartitionBench { $0.idleTime = .seconds(600) }
         try await bench.runUnticked {

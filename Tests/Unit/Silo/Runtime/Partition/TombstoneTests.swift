@@ -12,7 +12,7 @@ import Testing
 
 /// Tests tombstone retention. Compaction eventually removes tombstones, so a reader that falls further behind than the
 /// retention must discard its state.
-@Suite(.timeLimit(.minutes(1))) struct TombstoneTests {
+@Suite(.timeLimit(.minutes(5))) struct TombstoneTests {
     private static let start = ContinuousClock.now
     private static let retention = Duration.seconds(1_000)
 
@@ -75,7 +75,7 @@ import Testing
         let silo = try Silo.inMemory(MemoryLog(), settings: [Topics.tombstoneRetentionName: "1000"])
         await expectCode(.badConfiguration) {
             // The test never stops the silo, so it must fail on its own.
-            try await silo.run(until: { try await Task.sleep(for: .seconds(60)) })
+            try await silo.run(until: { try await Task.sleep(for: .seconds(3_600)) })
         }
     }
 

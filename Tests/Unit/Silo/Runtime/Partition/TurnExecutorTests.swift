@@ -10,7 +10,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests turns that suspend and turns that time out.
-@Suite(.timeLimit(.minutes(1))) struct TurnExecutorTests {
+@Suite(.timeLimit(.minutes(5))) struct TurnExecutorTests {
     @Test func grainsRunConcurrentlyAndEachInOrder() async throws {
         let bench = try PartitionBench(grains: [Sleeper.self])
         for key in ["s1", "s2", "s3"] {

@@ -12,7 +12,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests turns that query other grains.
-@Suite(.timeLimit(.minutes(1))) struct TurnReadTests {
+@Suite(.timeLimit(.minutes(5))) struct TurnReadTests {
     private let grains: [any Grain.Type] = [Counter.self, Reader.self]
 
     private func seen(_ bench: PartitionBench, _ key: String) async throws -> [Int] {

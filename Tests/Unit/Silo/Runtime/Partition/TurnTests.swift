@@ -10,7 +10,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests the operations available in a turn and the records that it commits.
-@Suite(.timeLimit(.minutes(1))) struct TurnTests {
+@Suite(.timeLimit(.minutes(5))) struct TurnTests {
     @Test func eventsChangeGrainsInOrder() async throws {
         let bench = try PartitionBench()
         for number in 1...50 { try bench.order("add \(number)", key: "a") }

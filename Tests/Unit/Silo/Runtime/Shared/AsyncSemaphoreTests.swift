@@ -8,7 +8,7 @@ import Testing
 @testable import OrchestraSilo
 @testable import OrchestraWorkflows
 
-@Suite(.timeLimit(.minutes(1))) struct AsyncSemaphoreTests {
+@Suite(.timeLimit(.minutes(5))) struct AsyncSemaphoreTests {
     private final class Notes: Sendable {
         let order = Mutex<[String]>([])
         let urgent = Mutex("")

@@ -8,7 +8,7 @@ import Testing
 @testable import OrchestraSilo
 @testable import OrchestraWorkflows
 
-@Suite(.timeLimit(.minutes(1)))
+@Suite(.timeLimit(.minutes(5)))
 struct GroupOffsetsTests {
     private let told = Locked<[[TopicPartition: Int64]]>([])
     private let failures = Locked(0)

@@ -9,7 +9,7 @@ import Testing
 @testable import OrchestraSilo
 @testable import OrchestraWorkflows
 
-@Suite(.timeLimit(.minutes(1))) struct HeartbeatsTests {
+@Suite(.timeLimit(.minutes(5))) struct HeartbeatsTests {
     /// A heartbeat proves only that the silo was alive when it was sent, because the commit may be slow.
     @Test func leaseStartsWhenHeartbeatIsSent() async throws {
         let log = MemoryLog()

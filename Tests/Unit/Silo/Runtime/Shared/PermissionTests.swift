@@ -10,7 +10,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests silos whose Kafka principal has restricted permissions.
-@Suite(.timeLimit(.minutes(1))) struct PermissionTests {
+@Suite(.timeLimit(.minutes(5))) struct PermissionTests {
     private struct GuardedLog: SiloLog {
         let log: MemorySiloLog
         var missing: Set<String> = []

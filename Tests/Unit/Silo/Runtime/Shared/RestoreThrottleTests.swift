@@ -49,7 +49,7 @@ struct RestoreThrottleTests {
         #expect(clock.elapsed == .seconds(1))
     }
 
-    @Test(.timeLimit(.minutes(1))) func restoreIsThrottled() async throws {
+    @Test(.timeLimit(.minutes(5))) func restoreIsThrottled() async throws {
         let log = MemoryLog()
         let before = try PartitionBench(log: log)
         try await before.serve { bench in

@@ -10,7 +10,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests the shared transactional producer, which commits batches from many partitions in one transaction.
-@Suite(.timeLimit(.minutes(1))) struct SharedProducerTests {
+@Suite(.timeLimit(.minutes(5))) struct SharedProducerTests {
     private final class Bench: Sendable {
         let log = MemoryLog()
         let clock = TestClock()

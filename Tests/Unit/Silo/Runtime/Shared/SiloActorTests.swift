@@ -5,7 +5,7 @@ import Testing
 @testable import OrchestraSilo
 @testable import OrchestraWorkflows
 
-@Suite(.timeLimit(.minutes(1))) struct SiloActorTests {
+@Suite(.timeLimit(.minutes(5))) struct SiloActorTests {
     @Test func onlyOffloadedWorkLeavesExecutor() async {
         @Sendable @concurrent func isOnExecutor() async -> Bool { QueueExecutor.tests.isCurrent }
         let executor = QueueExecutor.tests

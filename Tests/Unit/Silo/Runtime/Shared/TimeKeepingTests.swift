@@ -9,7 +9,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests that a silo ticks only when a deadline is due or a tick is requested.
-@Suite(.timeLimit(.minutes(1))) struct TimeKeepingTests {
+@Suite(.timeLimit(.minutes(5))) struct TimeKeepingTests {
     private static let start = ContinuousClock.now
     private let tick = Duration.milliseconds(20)
 

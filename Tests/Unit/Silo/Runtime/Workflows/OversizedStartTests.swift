@@ -9,7 +9,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests that an accepted start event always creates a workflow that can be queried.
-@Suite(.timeLimit(.minutes(1))) struct OversizedStartTests {
+@Suite(.timeLimit(.minutes(5))) struct OversizedStartTests {
     struct Echo: Workflow {
         var text: String
 

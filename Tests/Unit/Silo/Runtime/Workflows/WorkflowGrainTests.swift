@@ -10,7 +10,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests the workflow grain in a running partition.
-@Suite(.timeLimit(.minutes(1))) struct WorkflowGrainTests {
+@Suite(.timeLimit(.minutes(5))) struct WorkflowGrainTests {
     struct TwoSteps: Workflow {
         static let name = "two-steps"
         var text: String

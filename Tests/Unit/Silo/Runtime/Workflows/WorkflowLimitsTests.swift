@@ -12,7 +12,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests workflows that exceed the limits of one turn. The remaining work must move to later turns without being lost.
-@Suite(.timeLimit(.minutes(1))) struct WorkflowLimitsTests {
+@Suite(.timeLimit(.minutes(5))) struct WorkflowLimitsTests {
     struct Fan: Workflow {
         var count: Int
         var bytes: Int

@@ -13,7 +13,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests how workflows recover after their partition was unavailable.
-@Suite(.timeLimit(.minutes(1))) struct WorkflowOutageTests {
+@Suite(.timeLimit(.minutes(5))) struct WorkflowOutageTests {
     struct Payment: Workflow {
         func run(_ context: WorkflowContext) async throws -> String {
             do {

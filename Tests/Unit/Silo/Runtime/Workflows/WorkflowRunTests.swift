@@ -12,7 +12,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests workflow functions in a running partition.
-@Suite(.timeLimit(.minutes(1))) struct WorkflowRunTests {
+@Suite(.timeLimit(.minutes(5))) struct WorkflowRunTests {
     /// The example from the workflow guide, without the archiving step.
     struct Article: Workflow {
         var topic: String

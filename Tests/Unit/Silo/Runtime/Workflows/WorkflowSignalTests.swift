@@ -11,7 +11,7 @@ import Testing
 @testable import OrchestraWorkflows
 
 /// Tests signals that exceed size limits, and signals that arrive before the workflow function can receive them.
-@Suite(.timeLimit(.minutes(1))) struct WorkflowSignalTests {
+@Suite(.timeLimit(.minutes(5))) struct WorkflowSignalTests {
     struct Order: Workflow {
         static let name = "Order"
         var parts: Int

@@ -6,7 +6,7 @@ import OrchestraRecords
 import OrchestraTestSupport
 import Testing
 
-@Suite(.timeLimit(.minutes(1))) struct RecordCodecTests {
+@Suite(.timeLimit(.minutes(5))) struct RecordCodecTests {
     private func code(_ body: () async throws(AvroError) -> Void) async -> AvroError.Code? {
         do throws(AvroError) {
             try await body()

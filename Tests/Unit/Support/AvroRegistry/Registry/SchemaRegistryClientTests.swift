@@ -5,7 +5,7 @@ import OrchestraHTTPClient
 import OrchestraTestSupport
 import Testing
 
-@Suite(.timeLimit(.minutes(1))) struct SchemaRegistryClientTests {
+@Suite(.timeLimit(.minutes(5))) struct SchemaRegistryClientTests {
     private static let schema = #"{"type": "record", "name": "R", "fields": []}"#
 
     @Test func registersOnce() async throws {

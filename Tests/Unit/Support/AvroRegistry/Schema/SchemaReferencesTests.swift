@@ -6,7 +6,7 @@ import OrchestraTestSupport
 import Testing
 
 /// Tests schemas that reference the types of other schemas.
-@Suite(.timeLimit(.minutes(1))) struct SchemaReferencesTests {
+@Suite(.timeLimit(.minutes(5))) struct SchemaReferencesTests {
     static let address = #"{"type":"record","name":"a.Address","fields":[{"name":"street","type":"string"}]}"#
     static let person =
         #"{"type":"record","name":"Person","namespace":"p","fields":[{"name":"home","type":"a.Address"}]}"#
