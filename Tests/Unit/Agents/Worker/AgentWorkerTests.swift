@@ -127,8 +127,10 @@ struct AgentWorkerTests {
                     cluster.task("busy", input: "busy"), cluster.task("never", input: "never"),
                     cluster.task("large", input: "large"),
                     cluster.task("late", deadline: .seconds(-1)),
-                    cluster.task("hang", input: "hang", deadline: .seconds(1)),
                 ])
+                _ = try await cluster.results(7)
+                // This task must start before its deadline, so send it only when the worker is reading and idle.
+                try await cluster.send([cluster.task("hang", input: "hang", deadline: .seconds(3))])
                 let results = try await cluster.results(8)
                 #expect((results["flaky"]?.attempts, results["flaky"]?.retryAfterMilliseconds) == (3, 0))
                 #expect((results["flaky"]?.errorCode, results["flaky"]?.countsAsAttempt) == ("badResponse", true))
@@ -291,7 +293,7 @@ struct AgentWorkerTests {
                 try await Task.sleep(for: .milliseconds(200))
                 #expect(held.begun == TaskBoard.maximumUnwritten)
                 try await cluster.startAgain()
-                _ = try await cluster.results(12, timeout: .seconds(90))
+                _ = try await cluster.results(12)
             }
         }
     }

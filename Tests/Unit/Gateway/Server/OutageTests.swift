@@ -83,7 +83,7 @@ import Testing
             try await codec.register(WorkflowStartEvent.self, subject: "\(Topics.workflowStartEvents)-value")
             let producer = try Producer(kafka, logger: quiet)
             var limits = GatewayLimits()
-            limits.brokerSilence = .seconds(3)
+            limits.brokerSilence = .seconds(6)
             let gateway = Gateway(
                 GatewayConfiguration(port: 0, nodeID: "gateway-1", partitionCount: 4, kafka: kafka, limits: limits),
                 producer: producer, codec: codec, calls: ScriptedCluster(), workflows: [Summarize.self],

@@ -56,8 +56,8 @@ import Testing
     /// The response is larger than the socket buffers, and the connection is due to close long before the peer reads
     /// it.
     @Test(arguments: [true, false]) func slowReaderReceivesCompleteResponse(keepsConnections: Bool) async throws {
-        try await withPort(keepsConnections: keepsConnections, idleTimeout: .milliseconds(100)) { port in
-            let count = try await SlowReader.read("/large", from: port, after: .milliseconds(600))
+        try await withPort(keepsConnections: keepsConnections, idleTimeout: .milliseconds(500)) { port in
+            let count = try await SlowReader.read("/large", from: port, after: .seconds(2))
             #expect(count > SlowReader.text.count)
         }
     }
@@ -66,8 +66,13 @@ import Testing
         var reader: Task<Int, any Error>?
         try await withPort { port in
             // The reader continues during the shutdown, which starts after its request has arrived.
-            reader = Task { try await SlowReader.read("/large", from: port, after: .milliseconds(600)) }
-            try await Task.sleep(for: .milliseconds(200))
+            let responses = Recorder<String>()
+            reader = Task {
+                try await SlowReader.read("/large", from: port, after: .milliseconds(600)) {
+                    responses.append("/large")
+                }
+            }
+            try await eventually("the response has started") { !responses.values.isEmpty }
         }
         let count = try await reader?.value ?? 0
         #expect(count > SlowReader.text.count)

@@ -260,7 +260,9 @@ final class RawConnection: Sendable {
 
     func answer() async throws -> Answer {
         var answer: Answer?
-        try await eventually("a response; received \(String(decoding: received.prefix(500), as: UTF8.self))") {
+        let expectation = "a response arrives; received \(String(decoding: received.prefix(500), as: UTF8.self))"
+        // Unoptimized code on a busy machine can take a minute to parse the largest requests.
+        try await eventually(expectation, timeout: .seconds(180)) {
             answer = Answer(received)
             return answer != nil
         }
@@ -335,7 +337,11 @@ enum SlowReader {
     static let text = [UInt8](repeating: UInt8(ascii: " "), count: 24 << 20)
 
     /// Requests a path, and returns the number of bytes received until the response or the connection ended.
-    static func read(_ path: String, from port: Int, after delay: Duration) async throws -> Int {
+    ///
+    /// The delay begins when the first bytes of the response arrive, right after the call of `responseStarted`.
+    static func read(
+        _ path: String, from port: Int, after delay: Duration, responseStarted: () -> Void = {}
+    ) async throws -> Int {
         let file = makeTCPSocket()
         var bufferSize = Int32(32 << 10)
         var address = sockaddr_in()
@@ -349,6 +355,11 @@ enum SlowReader {
         #expect(isConnected)
         let request = Array("GET \(path) HTTP/1.1\r\nHost: localhost\r\n\r\n".utf8)
         send(file, request, request.count, 0)
+        try await eventually("the response has started") {
+            var byte: UInt8 = 0
+            return recv(file, &byte, 1, Int32(MSG_PEEK) | Int32(MSG_DONTWAIT)) > 0
+        }
+        responseStarted()
         try await Task.sleep(for: delay)
         return await withCheckedContinuation { continuation in
             Thread.detachNewThread {

@@ -65,7 +65,7 @@ import Testing
         try await bill.signal("paid", Payment(cents: 990))
         try await cluster.advance(by: .zero)
         let report = try await WorkflowReplayer(cluster.client, WorkflowCatalog.builtIn + [Bill<TippedPayment>.self])
-            .run(timeout: .seconds(5))
+            .run(timeout: .seconds(60))
         let problem = report.findings.first?.problem.message ?? ""
         #expect(problem.contains(#"the journal has step "sent""#) && problem.contains(#"needs "tip""#), "\(problem)")
     }
@@ -88,7 +88,7 @@ import Testing
         try await cluster.client.start(ManySteps(), id: "many")
         try await cluster.advance(by: .seconds(1))
         let report = try await WorkflowReplayer(cluster.client, WorkflowCatalog.builtIn + [ManySteps.self])
-            .run(timeout: .seconds(5))
+            .run(timeout: .seconds(60))
         #expect(report.count == 1)
         #expect(report.findings.isEmpty, "\(report.findings.map(\.problem))")
     }

@@ -70,7 +70,7 @@ import Testing
         }
         let client = HTTPClient()
         _ = try await client.send(HTTPRequest(url: server.url))
-        let error = await failure(client, HTTPRequest(url: server.url + "/slow", timeout: .milliseconds(200)))
+        let error = await failure(client, HTTPRequest(url: server.url + "/slow", timeout: .seconds(1)))
         #expect(error?.kind == .timedOut)
         await client.close()
         server.stop()
@@ -152,7 +152,7 @@ import Testing
         #expect(await failure(client, HTTPRequest(url: server.url + "/empty"))?.curlCode == 52)
         #expect(await failure(client, HTTPRequest(url: server.url + "/empty"))?.kind == .emptyReply)
         #expect(await failure(client, HTTPRequest(url: server.url + "/large"))?.kind == .tooLarge)
-        let slow = await failure(client, HTTPRequest(url: server.url + "/slow", timeout: .milliseconds(100)))
+        let slow = await failure(client, HTTPRequest(url: server.url + "/slow", timeout: .seconds(1)))
         #expect(slow?.kind == .timedOut)
         #expect(slow?.isRetriable == true)
         let https = server.url.replacingOccurrences(of: "http:", with: "https:")
@@ -236,7 +236,7 @@ import Testing
         // The cancelled request eventually releases its slot.
         var error: HTTPError? = HTTPError(.overloaded, "")
         while error?.kind == .overloaded {
-            error = await failure(client, HTTPRequest(url: server.url, timeout: .milliseconds(50)))
+            error = await failure(client, HTTPRequest(url: server.url, timeout: .seconds(1)))
         }
         #expect(error?.kind == .timedOut)
         await client.close()

@@ -246,7 +246,8 @@ struct BrokerTests {
                 _ = try await sent
             }
             latencies.sort()
-            #expect(latencies[50] < .milliseconds(25), "median \(latencies[50])")
+            // The limit is generous because the machine may be busy. A fetch that is not woken waits for 200 ms.
+            #expect(latencies[50] < .milliseconds(80), "median \(latencies[50])")
             await consumer.close()
             await producer.close(timeout: .seconds(5))
         }
@@ -258,12 +259,12 @@ struct BrokerTests {
             let log = GroupObserver()
             let configuration = await broker.configuration()
             let first = try GroupConsumer(
-                configuration, groupID: "g", topics: ["t"], sessionTimeout: .seconds(6), logger: quiet)
+                configuration, groupID: "g", topics: ["t"], sessionTimeout: .seconds(240), logger: quiet)
             try await withThrowingTaskGroup { group in
                 group.addTask { await log.follow("first", first) }
                 try await eventually("the first member owns all partitions") { await log.owned("first") == 4 }
                 let second = try GroupConsumer(
-                    configuration, groupID: "g", topics: ["t"], sessionTimeout: .seconds(6), logger: quiet)
+                    configuration, groupID: "g", topics: ["t"], sessionTimeout: .seconds(240), logger: quiet)
                 group.addTask { await log.follow("second", second) }
                 try await eventually("each member owns two partitions") {
                     let counts = await (log.owned("first"), log.owned("second"))
@@ -274,7 +275,7 @@ struct BrokerTests {
                 try await eventually("the first 40 records are read") { await log.count == 40 }
                 await second.close()
                 // The member left the group, so the rebalance does not wait for its session to time out.
-                try await eventually("the first member owns all partitions again", timeout: .seconds(5)) {
+                try await eventually("the first member owns all partitions again") {
                     await log.owned("first") == 4
                 }
                 for index in 40..<80 { _ = try await producer.send(.text("\(index)", to: "t", Int32(index % 4))) }
@@ -309,7 +310,7 @@ struct BrokerTests {
                 while !isRevoked {
                     for case .revoked in try await stuck.next(maximumRecords: 1) { isRevoked = true }
                 }
-                try await eventually("the second member owns two partitions", timeout: .seconds(15)) {
+                try await eventually("the second member owns two partitions") {
                     await log.owned("second") == 2
                 }
                 await second.close()

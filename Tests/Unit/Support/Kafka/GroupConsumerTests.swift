@@ -65,7 +65,9 @@ struct GroupConsumerTests {
                 }
             }
         }
-        try await Task.sleep(for: .seconds(15))
+        try await eventually("the partition is assigned") { changes.withLock { !$0.isEmpty } }
+        // Stay idle for longer than the poll interval and the session timeout.
+        try await Task.sleep(for: .seconds(9))
         reader.cancel()
         #expect(changes.withLock { $0 } == [.assigned([TopicPartition(topic: "t", partition: 0)])])
         await consumer.close()

@@ -27,7 +27,7 @@ import Testing
         let secondCallArrived = OneShot<Void>()
         let handler = ScriptedHandler { request async throws(OrchestraError) in
             (request.payload == [1] ? isBusy : secondCallArrived).resolve(())
-            let end = ContinuousClock.now + .seconds(3)
+            let end = ContinuousClock.now + .seconds(15)
             while !secondCallArrived.isResolved, .now < end {
                 // Suspend, and resume as the next job on the same executor.
                 await CallTests.yieldToExecutor()

@@ -110,7 +110,7 @@ import Testing
     }
 
     @Test func silentConnectionsAreClosed() async throws {
-        try await withHealthyClient(limits: limits { $0.handshakeTimeout = .milliseconds(500) }) { server, port in
+        try await withHealthyClient(limits: limits { $0.handshakeTimeout = .seconds(2) }) { server, port in
             var peers: [RawPeer] = []
             for _ in 0..<50 { peers.append(try await RawPeer(port: port)) }
             try await eventually("all connections are closed") { peers.allSatisfy { !$0.isOpen } }

@@ -155,10 +155,10 @@ struct SummarizerTests {
     func large() {
         let text = String(repeating: Self.article + "\n\n", count: 1_100_000 / Self.article.utf8.count)
         #expect(text.utf8.count > 1_000_000)
-        let started = ContinuousClock.now
-        let summary = summarizer.summarize(text)
+        var summary = ""
+        let time = threadCPUTime { summary = summarizer.summarize(text) }
         // The limit is for debug builds. Release builds are about 50 times faster.
-        #expect(started.duration(to: .now) < .seconds(20))
+        #expect(time < .seconds(20))
         #expect(summary.contains("bridge"))
     }
 

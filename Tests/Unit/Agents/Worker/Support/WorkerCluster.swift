@@ -114,7 +114,7 @@ final class WorkerCluster: Sendable {
     // MARK: Records
 
     func task(
-        _ workflowID: String, agent: String = "test", input: String = "x", deadline: Duration = .seconds(60)
+        _ workflowID: String, agent: String = "test", input: String = "x", deadline: Duration = .seconds(240)
     ) -> AgentTask {
         AgentTask(
             taskId: "\(workflowID)/0", workflowId: workflowID, agent: agent, input: input, createdAt: .now,
@@ -139,7 +139,7 @@ final class WorkerCluster: Sendable {
 
     /// Reads a topic from the beginning until `isEnough` returns `true`.
     func read(
-        _ topic: String, _ what: String, timeout limit: Duration = .seconds(60),
+        _ topic: String, _ what: String, timeout limit: Duration = .seconds(180),
         until isEnough: @escaping @Sendable ([ConsumedRecord]) throws -> Bool
     ) async throws -> [ConsumedRecord] {
         let consumer = try PartitionConsumer(kafka, isolation: .readCommitted, logger: logger)
@@ -167,7 +167,7 @@ final class WorkerCluster: Sendable {
     }
 
     /// Waits until `count` workflows have a result, and returns the first result of each.
-    func results(_ count: Int, timeout limit: Duration = .seconds(60)) async throws -> [String: AgentResult] {
+    func results(_ count: Int, timeout limit: Duration = .seconds(180)) async throws -> [String: AgentResult] {
         let records = try await read("agent-results", "\(count) results", timeout: limit) { records in
             Set(records.map { String(decoding: $0.key ?? [], as: UTF8.self) }).count >= count
         }

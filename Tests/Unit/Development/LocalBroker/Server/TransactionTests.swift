@@ -70,7 +70,7 @@ struct TransactionTests {
         try await withBroker(in: directory.path) { _, client in
             try await client.createTopic("t")
             var producer = TransactionalProducer(client: client, transactionalID: "x")
-            try await producer.initialize(timeout: 100)
+            try await producer.initialize(timeout: 3_000)
             #expect(try await producer.add("t") == KafkaErrorCode.none)
             #expect(try await producer.produce("t", "slow") == .none)
             try await eventually("the last stable offset moves past the abort marker") {

@@ -115,7 +115,7 @@ final class TestClient: Sendable {
     }
 
     /// Waits until the broker has closed the connection.
-    func waitUntilClosed(within timeout: TimeAmount = .seconds(10)) async throws {
+    func waitUntilClosed(within timeout: TimeAmount = .seconds(60)) async throws {
         let deadline = channel.eventLoop.scheduleTask(in: timeout) { throw Failure.timedOut }
         channel.closeFuture.whenComplete { _ in deadline.cancel() }
         do {

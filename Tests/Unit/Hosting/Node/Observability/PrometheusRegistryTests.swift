@@ -1,6 +1,5 @@
 import CoreMetrics
 import Orchestra
-import OrchestraTestSupport
 import Testing
 
 @testable import OrchestraCLI

@@ -274,9 +274,10 @@ import Testing
                     }
                 }
             }
-            await expectCode(.deadlineExceeded) {
-                _ = try await run(bench, .stop, at: "cancelled", deadline: .milliseconds(50))
-            }
+            async let given = code { _ = try await run(bench, .stop, at: "cancelled", deadline: .seconds(60)) }
+            try await eventually("the turn has started") { Desk.probe.count(of: "run cancelled new") == 1 }
+            bench.clock.advance(.seconds(61))
+            #expect(await given == .deadlineExceeded)
             try await eventually("the sleep is cancelled") { wasCancelled.value }
         }
     }
@@ -397,9 +398,9 @@ import Testing
             let (next, newer) = try await second
             #expect(next == 5, "the grain was recreated")
             #expect(newer > version)
-            let third = Task { try await desk.query(Total(), timeout: .seconds(1), newerThan: newer) }
+            let third = Task { try await desk.query(Total(), timeout: .seconds(20), newerThan: newer) }
             try await eventually("the query waits") { bench.waitingQueries == 1 }
-            bench.clock.advance(.seconds(2))
+            bench.clock.advance(.seconds(21))
             await expectCode(.deadlineExceeded) { _ = try await third.value }
         }
     }

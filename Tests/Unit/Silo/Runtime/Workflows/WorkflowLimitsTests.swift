@@ -83,7 +83,11 @@ import Testing
 
     /// JSON escaping doubles the size of this result.
     @Test func resultTooLargeForJournalFailsStep() async throws {
-        let desk = try WorkflowBench(workflows: [Fan.self])
+        // On a busy machine, unoptimized code needs more than the default time of a turn to encode this result.
+        let bench = try PartitionBench(grains: [WorkflowGrain.self], workflows: [Fan.self]) {
+            $0.turnTime = .seconds(60)
+        }
+        let desk = WorkflowBench(bench)
         try desk.start(Fan(count: 1, bytes: 1))
         try await desk.serve { desk in
             try await desk.work({ _ in String(repeating: "\"", count: 2_500_000) }) { $0.isFinished }

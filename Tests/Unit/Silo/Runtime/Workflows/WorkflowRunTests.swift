@@ -361,21 +361,24 @@ import Testing
 
     @Test func blockingFunctionDoesNotDelayOtherWorkflows() async throws {
         struct Blocks: Workflow {
+            static let mayContinue = Locked(false)
+
             func run(_ context: WorkflowContext) async throws -> String {
                 _ = try await context.runAgent(named: "reader", "x", step: "before")
-                usleep(1_000_000)
+                while !Self.mayContinue.value { usleep(1_000) }
                 return try await context.runAgent(named: "reader", "x", step: "after")
             }
         }
         let desk = try WorkflowBench(workflows: [Blocks.self, Review.self])
         for number in 0..<4 { try desk.start(name: "Blocks", input: "{}", id: "blocks-\(number)") }
         try await desk.serve { desk in
+            defer { Blocks.mayContinue.use { $0 = true } }
             try await eventually("all workflows have started") { try desk.tasks.count == 4 }
             for number in 0..<4 { try desk.answer("blocks-\(number)/0", "continue") }
             try desk.start(Review(text: "x"))
-            let start = ContinuousClock.now
+            // The other functions block their threads until this workflow has finished.
             try await desk.work({ $0.workflowId == "w" ? Self.answer($0) : nil }) { $0.isFinished }
-            #expect(ContinuousClock.now - start < .milliseconds(900), "the others block for a second")
+            Blocks.mayContinue.use { $0 = true }
             for number in 0..<4 {
                 try await desk.work(Self.answer, id: "blocks-\(number)") { summary in
                     // The interval between checks of the function keeps growing.

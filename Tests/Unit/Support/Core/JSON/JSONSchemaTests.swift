@@ -1,5 +1,6 @@
 import Foundation
 import OrchestraCore
+import OrchestraTestSupport
 import Testing
 
 @Suite struct JSONSchemaTests {
@@ -166,9 +167,10 @@ import Testing
             var c: [String: Wide]
             var d: [Painted]
         }
-        let start = ContinuousClock.now
-        #expect(JSONSchema.schema(of: Wide.self)["properties"]?["b"]?["type"] == "array")
-        #expect(ContinuousClock.now - start < .seconds(1))
+        let time = threadCPUTime {
+            #expect(JSONSchema.schema(of: Wide.self)["properties"]?["b"]?["type"] == "array")
+        }
+        #expect(time < .seconds(1))
     }
 
     @Test func findsSoleRequiredStringProperty() {
