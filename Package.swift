@@ -394,6 +394,15 @@ let package = Package(
                 "OrchestraKafka", "OrchestraPlacement", "OrchestraRecords", "OrchestraSilo", "OrchestraTestSupport",
                 "OrchestraTesting", "OrchestraWorkflows", deque, grdb, lifecycle, logging,
             ], path: "Silo/Runtime", exclude: ["WrittenData"]),
+        tests(
+            "Backup",
+            [
+                "OrchestraBackup", "OrchestraCore", "OrchestraGrains", "OrchestraKafka", "OrchestraSilo",
+                "OrchestraTestSupport",
+            ], path: "Silo/Backup"),
+        tests(
+            "BlobStores", ["OrchestraBlobStores", "OrchestraCore", "OrchestraGrains", "OrchestraTestSupport"],
+            path: "Silo/BlobStores"),
         tests("StateStore", ["OrchestraCore", "OrchestraStateStore"], path: "Silo/StateStore"),
         tests(
             "MembershipNetwork",
@@ -447,7 +456,11 @@ let package = Package(
             "Compression", ["OrchestraCompression", "OrchestraCore", "OrchestraTestSupport"],
             path: "Support/Compression"),
         tests(
-            "Core", ["OrchestraCore", "OrchestraGrains", "OrchestraRecords", "OrchestraSilo", "OrchestraWorkflows"],
+            "Core",
+            [
+                "OrchestraCore", "OrchestraGrains", "OrchestraRecords", "OrchestraSilo", "OrchestraTestSupport",
+                "OrchestraWorkflows",
+            ],
             path: "Support/Core"),
         tests("HTTPClient", ["OrchestraHTTPClient", "OrchestraTestSupport"], path: "Support/HTTPClient"),
         tests(

@@ -1,11 +1,7 @@
-import Foundation
-import OrchestraBlobStores
-import OrchestraKafka
 import OrchestraTestSupport
 import OrchestraTesting
 import Testing
 
-@testable import OrchestraBackup
 @testable import OrchestraWorkflows
 
 /// Tests attachments, large values and the lifetime of blobs.
@@ -51,71 +47,6 @@ import Testing
         #expect(isSame)
         #expect(try await client.download(client.upload(Attachment(data: [], mediaType: "text/plain"))) == [])
         await #expect(throws: OrchestraError.self) { try await client.blobStore?.read("../secret") }
-    }
-
-    private func makeFolder() throws -> String {
-        let path = FileManager.default.temporaryDirectory.appending(path: "blob-tests-\(UUID().uuidString)").path
-        try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
-        return path
-    }
-
-    @Test(arguments: ["../outside", "acme/../../outside", "./../outside", "", "..", "acme/"])
-    func directoryStoreStaysInsideItsDirectory(_ key: String) async throws {
-        let folder = try makeFolder()
-        defer { try? FileManager.default.removeItem(atPath: folder) }
-        try "original".write(toFile: "\(folder)/outside", atomically: true, encoding: .utf8)
-        let store = DirectoryBlobStore(path: "\(folder)/blobs")
-        try await store.write([1], to: "acme/kept")
-
-        let errors = [
-            await #expect(throws: OrchestraError.self) { _ = try await store.read(key) },
-            await #expect(throws: OrchestraError.self) { _ = try await store.contains(key) },
-            await #expect(throws: OrchestraError.self) { try await store.write([2], to: key) },
-            await #expect(throws: OrchestraError.self) { try await store.delete(key) },
-        ]
-        #expect(errors.allSatisfy { $0?.code == .invalidArgument })
-        #expect(try String(contentsOfFile: "\(folder)/outside", encoding: .utf8) == "original")
-        #expect(try await store.read("acme/kept") == [1])
-    }
-
-    @Test func directoryStoreNeverDeletesATenantsDirectory() async throws {
-        let folder = try makeFolder()
-        defer { try? FileManager.default.removeItem(atPath: folder) }
-        let store = DirectoryBlobStore(path: folder)
-        try await store.write([1], to: "acme/kept")
-        await #expect(throws: OrchestraError.self) { try await store.delete("acme") }
-        #expect(try await store.read("acme/kept") == [1])
-    }
-
-    @Test(arguments: ["../other-bucket/object", "acme/%2e%2e", "acme/object?acl", "acme/object#", ""])
-    func s3StoreSendsNoRequestForAnInvalidKey(_ key: String) async {
-        let store = S3BlobStore(location: "bucket", endpoint: "http://127.0.0.1:1", region: "test", credentials: nil)
-        let error = await #expect(throws: OrchestraError.self) { try await store.delete(key) }
-        #expect(error?.code == .invalidArgument)
-    }
-
-    /// Writes a backup with one entry, and runs the check that precedes every restore.
-    private func verifyBackup(with entry: BackupEntry) throws {
-        let folder = try makeFolder()
-        defer { try? FileManager.default.removeItem(atPath: folder) }
-        let writer = try BackupWriter(path: "\(folder)/backup")
-        try writer.add(entry)
-        try writer.finish(with: BackupSummary(takenAt: Timestamp(millisecondsSinceEpoch: 0), partitionCount: 1))
-        _ = try Restore.verify("\(folder)/backup")
-    }
-
-    @Test(arguments: ["../outside", "acme/../../outside", "/etc/outside", "acme/a\u{0}b", "store-id", ""])
-    func backupWithAnInvalidBlobKeyIsRejected(_ key: String) throws {
-        try verifyBackup(with: .blob(key: "_/0123abcd-xyz", contents: [1]))
-        let error = #expect(throws: OrchestraError.self) { try verifyBackup(with: .blob(key: key, contents: [1])) }
-        #expect(error?.code == .invalidArgument)
-    }
-
-    @Test func backupWithARecordForAnUnlistedTopicIsRejected() throws {
-        try verifyBackup(with: .record(ProducerRecord(topic: Topics.state, partition: 0, key: [1], value: [1])))
-        let record = ProducerRecord(topic: "payments", partition: 0, key: [1], value: [1])
-        let error = #expect(throws: OrchestraError.self) { try verifyBackup(with: .record(record)) }
-        #expect(error?.code == .invalidArgument)
     }
 
     struct Secret: Workflow {
