@@ -296,20 +296,21 @@ let package = Package(
         executable(
             "TransportBenchmark",
             ["Orchestra", "OrchestraCore", "OrchestraPlacement", "OrchestraTransport", logging, nio, nioPosix],
-            path: "Benchmarks/TransportBenchmark"),
+            path: "Benchmarks/Swift/TransportBenchmark"),
         executable(
-            "StreamBenchmark", ["Orchestra", "OrchestraAvro", "OrchestraCore"], path: "Benchmarks/StreamBenchmark",
+            "StreamBenchmark", ["Orchestra", "OrchestraAvro", "OrchestraCore"],
+            path: "Benchmarks/Swift/StreamBenchmark",
             exclude: ["Schemas"]),
         executable(
             "AvroBenchmark",
             ["OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCAvro", "OrchestraCore", "OrchestraRecords"],
-            path: "Benchmarks/AvroBenchmark"),
+            path: "Benchmarks/Swift/AvroBenchmark"),
         executable(
             "membership-sim", ["OrchestraMembership", "OrchestraCore", "OrchestraSimulation"],
-            path: "Benchmarks/MembershipSimulation"),
+            path: "Benchmarks/Swift/MembershipSimulation"),
         executable(
-            "placement-sim", ["OrchestraPlacement", "OrchestraCore"], path: "Benchmarks/PlacementSimulation"),
-        executable("ownership-sim", ["OrchestraOwnershipSimulation"], path: "Benchmarks/OwnershipSimulation"),
+            "placement-sim", ["OrchestraPlacement", "OrchestraCore"], path: "Benchmarks/Swift/PlacementSimulation"),
+        executable("ownership-sim", ["OrchestraOwnershipSimulation"], path: "Benchmarks/Swift/OwnershipSimulation"),
 
         // Test support, fuzzers, and the application that the chaos tests run.
         module("Simulation", ["OrchestraMembership", "OrchestraCore"], path: "Tests/Simulation/Membership"),

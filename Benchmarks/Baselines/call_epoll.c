@@ -1,4 +1,4 @@
-// The baseline of benchmark A: two processes echo frames over one loopback TCP connection, using only epoll.
+// The baseline of the calls scenario: two processes echo frames over one loopback TCP connection, using only epoll.
 //
 // The frame format matches the other baselines: length, call ID, key and a 100-byte payload. The server does not look
 // up keys or dispatch calls. It responds to all the frames from one read with a single write.

@@ -1,5 +1,5 @@
-// Benchmark A in the C++ Actor Framework (CAF 0.17, the version in Debian). One process hosts an actor for each key,
-// another hosts the callers, and CAF's own networking connects them. Benchmarks/calls starts both processes.
+// The calls scenario in the C++ Actor Framework (CAF 0.17, the version in Debian). One process hosts an actor for each
+// key, another hosts the callers, and CAF's own networking connects them. The scenario starts both processes.
 //
 // The code is tuned for speed: callers hold the actors' handles and never block a thread. Two settings differ from the
 // defaults. The scheduler uses a shared queue, because work-stealing threads poll even when there is no work, which

@@ -1,5 +1,5 @@
-%% Benchmark A in Erlang/OTP. One node hosts a process for each key, another hosts the callers, and Erlang distribution
-%% connects them. Benchmarks/calls starts both nodes.
+%% The calls scenario in Erlang/OTP. One node hosts a process for each key, another hosts the callers, and Erlang
+%% distribution connects them. The scenario starts both nodes.
 %%
 %% The code is tuned for speed: it sends plain messages to known processes. gen_server:call also monitors the callee,
 %% which halves throughput.

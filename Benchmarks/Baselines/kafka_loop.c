@@ -1,5 +1,5 @@
-// The baseline of benchmark B: a librdkafka loop that consumes records, counts them per key in memory, and produces the
-// counts. It commits a transaction every 100 ms.
+// The baseline of the streams scenario: a librdkafka loop that consumes records, counts them per key in memory, and
+// produces the counts. It commits a transaction every 100 ms.
 //
 // This program also provides the tools that the baseline and Orchestra share: a producer for the input, and a consumer
 // that verifies and times the output.

@@ -1,9 +1,11 @@
-"""Benchmark K with LangGraph. Serves an agent with one tool over HTTP, and stores its checkpoints in SQLite.
+"""The frameworks scenario with LangGraph.
+
+Serves an agent with one tool over HTTP, and stores its checkpoints in SQLite.
 
     langgraph_desk.py PORT DATABASE
 
 Each request starts a new thread (LangGraph's term for a conversation). Like Orchestra, the graph stores each step
-before it starts the next one. The OPENAI_* environment variables select the model. Benchmarks/frameworks runs this
+before it starts the next one. The OPENAI_* environment variables select the model. The scenario runs this
 script.
 """
 

@@ -1,7 +1,8 @@
-"""Benchmark C with Celery on Redis. An ASGI application accepts a text, queues a task to summarize it, and returns the
-result.
+"""The http-workflows scenario with Celery on Redis.
 
-The application implements only the part of the gateway API that workflow_load.c uses. Benchmarks/run starts Redis, a
+An ASGI application accepts a text, queues a task to summarize it, and returns the result.
+
+The application implements only the part of the gateway API that workflow_load.c uses. The scenario starts Redis, a
 worker and uvicorn.
 
 The code is tuned for speed: it uses no web framework, and the event loop polls for results. Subscribing to results with

@@ -1,8 +1,8 @@
-"""Benchmark K with Temporal. Runs a worker for a workflow that calls one activity to summarize a text.
+"""The frameworks scenario with Temporal. Runs a worker for a workflow that calls one activity to summarize a text.
 
     temporal_worker.py HOST:PORT TASK_QUEUE
 
-The worker disables the SDK's workflow sandbox, which would add CPU time to every workflow. Benchmarks/frameworks starts
+The worker disables the SDK's workflow sandbox, which would add CPU time to every workflow. The scenario starts
 Temporal's development server and runs this script.
 """
 

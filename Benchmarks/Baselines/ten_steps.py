@@ -1,8 +1,10 @@
-"""Benchmark G with DBOS on SQLite. Runs workflows and their steps in this process, and prints the steps per second.
+"""The workflows scenario with DBOS on SQLite.
+
+Runs workflows and their steps in this process, and prints the steps per second.
 
     ten_steps.py FOLDER WORKFLOWS STEPS OUTSTANDING
 
-Benchmarks/workflows runs this script.
+The scenario runs this script.
 """
 
 import os

@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
-"""Benchmark J: agent workloads on the support desk example, with a fake model that has a fixed latency.
+"""Agent workloads on the support desk example, with a fake model that has a fixed latency.
 
-Each scenario starts a new local cluster. The floor is the time that the model calls alone take.
+Each workload starts a new local cluster. The floor is the time that the model calls alone take.
 
   crowd        300 users ask at the same time. Each answer needs a tool call and two model calls of 2 s. The cluster has
                the default configuration.
@@ -12,9 +11,7 @@ Each scenario starts a new local cluster. The floor is the time that the model c
   long         One conversation has 400 turns, with 2 KB in each message. Compares the CPU time of late and early turns.
   fan-out      One workflow runs 1,000 parallel steps, and another runs 10,000. Compares their durations.
 
-    Benchmarks/agents [SCENARIO ...] [--binary PATH] [--chaos-binary PATH]
-
-Requires support-desk and chaos-orchestra in .build/release, which `make bench` builds.
+    Benchmarks/run agents [WORKLOAD ...] [--binary PATH] [--chaos-binary PATH]
 """
 
 import argparse
@@ -29,14 +26,14 @@ import subprocess
 import sys
 import time
 
-from local_cluster import local_cluster
-from report import ROOT, Goals, cpu_seconds, head, number, row
+import aiohttp
+from shared.fake_model import TOOL_QUESTION, FakeModel, ask, http_client
+from shared.local_cluster import local_cluster
+from shared.report import ROOT, Goals, cpu_seconds, head, number, row
 
-if not sys.prefix.startswith(str(ROOT / ".venv")):
-    os.execv(ROOT / ".venv/bin/python", [str(ROOT / ".venv/bin/python"), *sys.argv])
-
-import aiohttp  # noqa: E402
-from peers.fake_model import TOOL_QUESTION, FakeModel, ask, http_client  # noqa: E402
+PRODUCTS = ["support-desk", "chaos-orchestra"]
+SETUP = "--tests"
+REQUIREMENTS = "client-requirements.txt"
 
 # The number of processes that `up` starts by default.
 DEFAULT_NODES = {"silos": 3, "agents": 2, "gateways": 2}
@@ -44,8 +41,8 @@ TURNS_PER_SAMPLE = 40
 FAN_OUT_TIMEOUT = 15 * 60
 
 
-class ScenarioError(Exception):
-    """The cluster did not complete a scenario's work, so there is nothing to measure."""
+class WorkloadError(Exception):
+    """The cluster did not complete a workload's work, so there is nothing to measure."""
 
 
 @contextlib.contextmanager
@@ -63,11 +60,11 @@ def describe(error):
     return f"HTTP {error.status}" if isinstance(error, aiohttp.ClientResponseError) else type(error).__name__
 
 
-def show_failures(scenario, outcomes):
+def show_failures(workload, outcomes):
     """Prints a row for each kind of error among the outcomes of requests, and returns the number of errors."""
     errors = collections.Counter(describe(outcome) for outcome in outcomes if isinstance(outcome, Exception))
     for error, count in errors.items():
-        row(scenario, f"requests that failed with {error}", f"{count:,}")
+        row(workload, f"requests that failed with {error}", f"{count:,}")
     return errors.total()
 
 
@@ -166,7 +163,7 @@ async def long_conversation(options, goals):
                     async with client.post(url, json={"agent": "desk", "text": secrets.token_hex(1000)}) as response:
                         events = await response.text()
                     if "event: answer" not in events:
-                        raise ScenarioError(f"Turn {turn} has no answer. Its events end with {events[-200:]!r}.")
+                        raise WorkloadError(f"Turn {turn} has no answer. Its events end with {events[-200:]!r}.")
                 samples.append((f"turns {first} to {turn}", cluster_cpu(cluster) - cpu, time.monotonic() - start))
     early, late = samples[0], samples[-1]
     for turns, cpu, seconds in (early, late):
@@ -186,9 +183,9 @@ async def run_fan_out(client, gateway, count):
         if workflow["status"] == "completed":
             return time.monotonic() - start
         if workflow["status"] in ("failed", "cancelled", "suspended"):
-            raise ScenarioError(f"FanOut with {count:,} steps is {workflow['status']}: {workflow['error']}")
+            raise WorkloadError(f"FanOut with {count:,} steps is {workflow['status']}: {workflow['error']}")
         await asyncio.sleep(0.05)  # A busy gateway can respond before the wait is over.
-    raise ScenarioError(f"FanOut with {count:,} steps did not complete within {FAN_OUT_TIMEOUT} s.")
+    raise WorkloadError(f"FanOut with {count:,} steps did not complete within {FAN_OUT_TIMEOUT} s.")
 
 
 async def fan_out(options, goals):
@@ -203,7 +200,7 @@ async def fan_out(options, goals):
     goals.at_most("fan-out: duration of 10,000 steps, ratio to 1,000", seconds[10_000] / seconds[1000], 15)
 
 
-SCENARIOS = {
+WORKLOADS = {
     "crowd": crowd,
     "large-crowd": large_crowd,
     "workers": workers,
@@ -215,22 +212,22 @@ SCENARIOS = {
 
 def parse_options():
     arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    arguments.add_argument("scenarios", nargs="*", metavar="SCENARIO", help="the scenarios to run (default: all)")
+    arguments.add_argument("workloads", nargs="*", metavar="WORKLOAD", help="the workloads to run (default: all)")
     arguments.add_argument("--binary", default=str(ROOT / ".build/release/support-desk"), help="support-desk")
     arguments.add_argument("--chaos-binary", default=str(ROOT / ".build/release/chaos-orchestra"), help="for fan-out")
-    arguments.add_argument("--users", type=int, help="overrides the number of users in the crowd scenarios")
-    arguments.add_argument("--latency", type=float, help="overrides the seconds per model call in the crowd scenarios")
-    arguments.add_argument("--turns", type=int, default=400, help="turns in the long scenario (default 400)")
+    arguments.add_argument("--users", type=int, help="overrides the number of users in the crowd workloads")
+    arguments.add_argument("--latency", type=float, help="overrides the seconds per model call in the crowd workloads")
+    arguments.add_argument("--turns", type=int, default=400, help="turns in the long workload (default 400)")
     options = arguments.parse_args()
-    options.scenarios = options.scenarios or list(SCENARIOS)
+    options.workloads = options.workloads or list(WORKLOADS)
     if options.turns < 2 * TURNS_PER_SAMPLE or options.turns % TURNS_PER_SAMPLE:
         arguments.error(f"--turns must be a multiple of {TURNS_PER_SAMPLE}, and at least {2 * TURNS_PER_SAMPLE}.")
-    for name in options.scenarios:
-        if name not in SCENARIOS:
-            arguments.error(f'Unknown scenario "{name}". Choose from: {", ".join(SCENARIOS)}.')
+    for name in options.workloads:
+        if name not in WORKLOADS:
+            arguments.error(f'Unknown workload "{name}". Choose from: {", ".join(WORKLOADS)}.')
         binary = options.chaos_binary if name == "fan-out" else options.binary
         if not pathlib.Path(binary).exists():
-            sys.exit(f"{binary} is missing. Run `make bench` to build it.")
+            sys.exit(f"{binary} is missing. Check the path, or omit --no-build.")
     return options
 
 
@@ -239,12 +236,12 @@ def main():
     # Each user needs a connection to a gateway and another to the model. The cluster's processes inherit this limit.
     _, file_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (file_limit, file_limit))
-    print(f"\nJ. Agent workloads ({os.cpu_count()} cores)\n")
-    head("scenario", "measurement", "value")
-    for name in options.scenarios:
+    print(f"\nAgent workloads ({os.cpu_count()} cores)\n")
+    head("workload", "measurement", "value")
+    for name in options.workloads:
         try:
-            asyncio.run(SCENARIOS[name](options, goals))
-        except (ScenarioError, aiohttp.ClientError, OSError, subprocess.SubprocessError) as error:
+            asyncio.run(WORKLOADS[name](options, goals))
+        except (WorkloadError, aiohttp.ClientError, OSError, subprocess.SubprocessError) as error:
             row(name, f"failed: {str(error) or describe(error)}", "")
             failed = True
     goals.show()

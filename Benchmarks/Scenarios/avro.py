@@ -1,11 +1,8 @@
-#!/usr/bin/env python3
-"""Compares the generated Avro code with avro-c's generic values, encoding and decoding one start event on one thread.
+"""Encoding and decoding of a start event on one thread, compared with avro-c's generic values.
 
 avro-c reuses a single value, while the generated code creates a new struct each time (see AvroBenchmark).
 
-    Benchmarks/avro
-
-Requires .build/release/avro-benchmark, which `make bench` builds.
+    Benchmarks/run avro [--binary PATH] [--count N]
 """
 
 import argparse
@@ -14,19 +11,24 @@ import re
 import subprocess
 import sys
 
-from report import ROOT, Goals, head, row
+from shared.report import ROOT, Goals, head, row
+
+PRODUCTS = ["avro-benchmark"]
 
 RATIO = re.compile(r"(\w+): generated ([\d.]+), avro-c ([\d.]+), ratio ([\d.]+)")
 OTHER_SCHEMA = re.compile(r"decode, written with another schema: ([\d.]+)")
 
 
 def main():
-    arguments = argparse.ArgumentParser(description="Compare the generated Avro code with avro-c.")
+    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     arguments.add_argument("--binary", default=str(ROOT / ".build/release/avro-benchmark"))
+    arguments.add_argument("--count", type=int, default=200_000, help="events in each round (default 200,000)")
     options = arguments.parse_args()
+    if options.count < 100:
+        arguments.error("--count must be at least 100, so that a round takes a measurable time.")
     if not pathlib.Path(options.binary).exists():
-        sys.exit(f"{options.binary} is missing. Run `make bench` to build it.")
-    output = subprocess.run([options.binary], check=True, stdout=subprocess.PIPE, text=True).stdout
+        sys.exit(f"{options.binary} is missing. Check the path, or omit --no-build.")
+    output = subprocess.run([options.binary, str(options.count)], check=True, stdout=subprocess.PIPE, text=True).stdout
     ratios = {found[1]: found.groups()[1:] for found in RATIO.finditer(output)}
     other = OTHER_SCHEMA.search(output)
     if set(ratios) != {"encode", "decode"} or not other:

@@ -1,17 +1,17 @@
-#!/usr/bin/env python3
-"""Benchmarks the local broker against a baseline that is measured in the same run.
+"""Throughput, commit latency and startup of the local broker, compared with a baseline.
 
 The benchmark measures produce and consume throughput for 256-byte records, and the latency of transactional commits.
 The baseline for these is librdkafka's in-process mock cluster, which has no disk and no validation. The benchmark also
 measures 1,000 topics of 32 partitions, startup with a large data set, and idle resource usage. Absolute numbers vary
 with the machine, so compare the ratios.
 
-    Benchmarks/broker [--only PART...] [--rounds N] [--records N] [--gigabytes G] [--seconds S] [--binary PATH]
+    Benchmarks/run broker [--only PART...] [--rounds N] [--records N] [--gigabytes G] [--seconds S] [--binary PATH]
 
 The startup benchmark needs enough free space in TMPDIR for its data. Measuring with a cold page cache requires root.
 """
 
 import argparse
+import json
 import os
 import pathlib
 import statistics
@@ -20,19 +20,18 @@ import subprocess
 import sys
 import time
 
-ROOT = pathlib.Path(__file__).resolve().parent.parent
+from shared.report import ROOT, compile_program
+
 sys.path.insert(0, str(ROOT / "Tests/Conformance"))
 
-if not sys.prefix.startswith(str(ROOT / ".venv")):
-    os.execv(ROOT / ".venv/bin/python", [str(ROOT / ".venv/bin/python"), *sys.argv])
 
-import json  # noqa: E402
-
-import broker_commits  # noqa: E402
-import broker_startup  # noqa: E402
 from broker_process import BrokerProcess  # noqa: E402
 from confluent_kafka.admin import AdminClient, NewTopic  # noqa: E402
 from kafka_wire import Connection, string  # noqa: E402
+from shared import broker_commits, broker_startup  # noqa: E402
+
+PRODUCTS = ["orchestra"]
+SETUP = "--tests"
 
 TOPICS, PARTITIONS, PRODUCERS = 1000, 32, 32
 IDLE_SECONDS = 10
@@ -40,12 +39,7 @@ PARTS = ["idle", "rates", "commits", "topics", "start-up"]
 
 
 def compile_load():
-    folder = ROOT / ".build/benchmarks"
-    folder.mkdir(parents=True, exist_ok=True)
-    binary, source = folder / "broker_load", ROOT / "Benchmarks/broker_load.c"
-    if not binary.exists() or binary.stat().st_mtime < source.stat().st_mtime:
-        subprocess.run(["gcc", "-std=gnu11", "-O2", "-o", binary, source, "-lrdkafka", "-lpthread"], check=True)
-    return binary
+    return compile_program("Scenarios/shared/broker_load.c", "-lrdkafka", "-lpthread")
 
 
 def measured(*command):
@@ -90,7 +84,6 @@ def commits(broker, load, seconds):
             f"p50 {ours['p50_ms'] / baseline['p50_ms']:.2f}, p99 {ours['p99_ms'] / baseline['p99_ms']:.2f}",
             "p50 <= 3 ms, p99 <= 15 ms" if count > 1 else "",
         )
-
 
     for pace in (5, 10):
         p50, p99 = broker_commits.measure(broker, PRODUCERS, pace, seconds)
@@ -180,7 +173,7 @@ def main():
     parser.add_argument("--binary", default=str(ROOT / ".build/release/orchestra"))
     options = parser.parse_args()
     if not pathlib.Path(options.binary).exists():
-        sys.exit(f"{options.binary} is missing. Run `make build` to build it.")
+        sys.exit(f"{options.binary} is missing. Check the path, or omit --no-build.")
     command = f"{options.binary} broker --data-dir {{data}} --listen 127.0.0.1:{{port}} --no-registry"
     load = compile_load()
     print(f"\nLocal broker ({os.cpu_count()} cores, load {os.getloadavg()[0]:.1f} before)\n")

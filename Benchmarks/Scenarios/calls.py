@@ -1,14 +1,11 @@
-#!/usr/bin/env python3
-"""Benchmark A: calls to a silo's in-memory grains, compared with baselines and other actor systems in the same run.
+"""Calls to a silo's in-memory grains, compared with baselines and other actor systems.
 
 There are three baselines: an epoll echo server in C (call_epoll.c), an echo server on SwiftNIO's event loop, and
 SwiftNIO with one Swift actor per key. The goals are ratios to the last baseline. TransportBenchmark implements the
-SwiftNIO baselines and the Orchestra workload. The benchmark also measures Erlang/OTP (peers/echo.erl) and the C++ Actor
-Framework (peers/echo.cpp) if they are installed.
+SwiftNIO baselines and the Orchestra workload. The benchmark also measures Erlang/OTP (Baselines/echo.erl) and the C++
+Actor Framework (Baselines/echo.cpp) if they are installed.
 
-    Benchmarks/calls [--seconds N]
-
-Requires gcc and .build/release/TransportBenchmark, which `make bench` builds.
+    Benchmarks/run calls [--seconds N]
 """
 
 import argparse
@@ -20,11 +17,14 @@ import secrets
 import subprocess
 import sys
 
-from report import BUILD, ROOT, Goals, compile_program, cpu_seconds, head, row, running
+from shared.report import BUILD, ROOT, Goals, compile_program, cpu_seconds, head, row, running
 
 sys.path.insert(0, str(ROOT / "Tests/Conformance"))
 
 from broker_process import BrokerProcess, free_port  # noqa: E402
+
+PRODUCTS = ["TransportBenchmark"]
+SETUP = "--bench"
 
 NAMES = {
     "epoll": "baseline: epoll in C",
@@ -40,7 +40,7 @@ FIRST_CALLS = re.compile(r"\s*\d+ grain, its first call\s+([\d.]+)")
 
 
 def measure_epoll(seconds):
-    program = compile_program("call_epoll")
+    program = compile_program("Baselines/call_epoll.c")
     output = subprocess.run([program, str(seconds)], check=True, stdout=subprocess.PIPE, text=True).stdout
     lines = map(json.loads, output.splitlines())
     return {
@@ -82,7 +82,7 @@ def measure_swift(binary, seconds):
 
 def erlang_commands(port):
     BUILD.mkdir(parents=True, exist_ok=True)
-    subprocess.run(["erlc", "-o", BUILD, ROOT / "Benchmarks/peers/echo.erl"], check=True)
+    subprocess.run(["erlc", "-o", BUILD, ROOT / "Benchmarks/Baselines/echo.erl"], check=True)
     # Each node gets half of the cores. A fixed port replaces epmd, Erlang's port mapper daemon.
     node = ["erl", "-noshell", "+S", max(1, os.cpu_count() // 2), "-setcookie", secrets.token_hex(8)]
     node += ["-start_epmd", "false", "-erl_epmd_port", port, "-kernel", "inet_dist_use_interface", "{127,0,0,1}"]
@@ -93,7 +93,7 @@ def erlang_commands(port):
 
 
 def caf_commands(port):
-    program = compile_program("peers/echo.cpp", "-lcaf_io", "-lcaf_core")
+    program = compile_program("Baselines/echo.cpp", "-lcaf_io", "-lcaf_core")
     return [program, "serve", port], [program, "call", port]
 
 
@@ -151,16 +151,16 @@ def show_goals(figures, first_calls):
 
 
 def main():
-    arguments = argparse.ArgumentParser(description="Benchmark A: calls to in-memory grains, compared with baselines.")
+    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     arguments.add_argument("--seconds", type=float, default=3, help="duration of each round (default 3)")
     arguments.add_argument("--binary", default=str(ROOT / ".build/release/TransportBenchmark"))
     options = arguments.parse_args()
     if not pathlib.Path(options.binary).exists():
-        sys.exit(f"{options.binary} is missing. Run `make bench` to build it.")
+        sys.exit(f"{options.binary} is missing. Check the path, or omit --no-build.")
     figures = measure_epoll(options.seconds) | measure_peers(options.seconds)
     swift, first_calls = measure_swift(options.binary, options.seconds)
     figures |= swift
-    print(f"\nA. Calls between two processes, 10,000 keys, 100 bytes each way ({os.cpu_count()} cores)\n")
+    print(f"\nCalls between two processes, 10,000 keys, 100 bytes each way ({os.cpu_count()} cores)\n")
     head("outstanding", "system", "calls/s", "p50 µs", "p99 µs", "CPU µs per call", "vs. epoll", "vs. NIO with actors")
     titles = NAMES | {name: title for name, (title, *_) in PEERS.items()}
     for count in COUNTS:

@@ -1,17 +1,14 @@
-#!/usr/bin/env python3
-"""Benchmark F: durable commands to grains on three silos. Each command returns after its transaction commits.
+"""Durable commands to grains on three silos. Each command returns after its transaction commits.
 
-F sends commands to 1,000 grains from 128 callers, and to 10,000 grains from 1,024 callers. F1 sends commands to a
-single grain from 64 callers for one minute, and tracks the silo's memory and the changelog's size. No command may be
-rejected. The baseline is the one from benchmark B (kafka_loop.c): a C loop that keeps its counts in memory and commits
-its output and offsets every 100 ms.
+The scenario sends commands to 1,000 grains from 128 callers, and to 10,000 grains from 1,024 callers. It then sends
+commands to a single grain from 64 callers for one minute, and tracks the silo's memory and the changelog's size. No
+command may be rejected. The baseline is the one of the streams scenario (kafka_loop.c): a C loop that keeps its counts
+in memory and commits its output and offsets every 100 ms.
 
 In this benchmark, silos retain replies for 40 s and changelog records are compacted after one minute. Use a longer
 `--sustained` to see how memory and the changelog develop after that.
 
-    Benchmarks/commands [--seconds N] [--sustained N]
-
-Requires .build/release/TransportBenchmark, which `make bench` builds.
+    Benchmarks/run commands [--seconds N] [--sustained N]
 """
 
 import argparse
@@ -21,13 +18,12 @@ import pathlib
 import subprocess
 import sys
 
-from local_cluster import local_cluster
-from report import ROOT, Goals, head, row, usage
+from shared.local_cluster import local_cluster
+from shared.report import ROOT, Goals, head, row, usage
+from shared.stream_baseline import measure_baseline
 
-if not sys.prefix.startswith(str(ROOT / ".venv")):
-    os.execv(ROOT / ".venv/bin/python", [str(ROOT / ".venv/bin/python"), *sys.argv])
-
-from stream_baseline import measure_baseline  # noqa: E402
+PRODUCTS = ["TransportBenchmark"]
+SETUP = "--tests"
 
 SILOS, PARTITIONS = 3, 16
 BASELINE_RECORDS = 500_000
@@ -95,13 +91,13 @@ def show_goals(rounds):
 
 
 def main():
-    arguments = argparse.ArgumentParser(description="Benchmark F: durable commands, compared with a baseline.")
+    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     arguments.add_argument("--seconds", type=int, default=10, help="duration of each multi-grain round (default 10)")
     arguments.add_argument("--sustained", type=int, default=60, help="seconds for the one-grain round (default 60)")
     arguments.add_argument("--binary", default=str(ROOT / ".build/release/TransportBenchmark"))
     options = arguments.parse_args()
     if not pathlib.Path(options.binary).exists():
-        sys.exit(f"{options.binary} is missing. Run `make bench` to build it.")
+        sys.exit(f"{options.binary} is missing. Check the path, or omit --no-build.")
     rounds = {}
     with local_cluster(options.binary, SILOS, agents=0, partitions=PARTITIONS) as cluster:
         baseline_rate, baseline_cpu = measure_baseline(cluster["kafka"], cluster["dataDirectory"], BASELINE_RECORDS)
@@ -110,9 +106,9 @@ def main():
     with local_cluster(options.binary, SILOS, agents=0, partitions=PARTITIONS) as cluster:
         rounds[1, 64], samples = measure(options.binary, cluster, 1, 64, options.sustained)
 
-    print(f"\nF. Durable commands ({SILOS} silos, {PARTITIONS} partitions, {os.cpu_count()} cores)\n")
+    print(f"\nDurable commands ({SILOS} silos, {PARTITIONS} partitions, {os.cpu_count()} cores)\n")
     head("grains", "callers", "commands/s", "p50 ms", "p99 ms", "rejected", "silo CPU µs per command", "vs. baseline")
-    row("baseline: benchmark B's C loop", "", f"{baseline_rate:,.0f}", "", "", "", f"{baseline_cpu:.1f}", "")
+    row("baseline: the C loop of streams", "", f"{baseline_rate:,.0f}", "", "", "", f"{baseline_cpu:.1f}", "")
     for (grains, callers), seen in rounds.items():
         refused = ", ".join(f"{count:,} {code}" for code, count in seen["refused"].items()) or 0
         cells = [
@@ -124,7 +120,7 @@ def main():
         ]
         row(*cells, refused, f"{seen['cpu_us']:.0f}", f"{seen['per_s'] / baseline_rate:.3f}")
     show_goals(rounds)
-    print("\nF1. One grain, over time\n")
+    print("\nOne grain, over time\n")
     head("seconds", "owning silo, resident MB", "changelog, MB")
     for index, (resident, changelog) in enumerate(samples):
         row(10 * index, f"{resident:.0f}", f"{changelog:.0f}")

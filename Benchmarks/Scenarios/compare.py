@@ -1,13 +1,12 @@
-#!/usr/bin/env python3
-"""Compares two builds on benchmark C in alternating rounds.
+"""Two builds on the workload of http-workflows, in alternating rounds.
 
 The machine's speed drifts over time, so only adjacent rounds are comparable. Both clusters run at the same time, but
 only one is under load. The order alternates with each pair of rounds. A cluster can be 10% slower than another cluster
 of the same build for its whole lifetime, so the script starts new clusters several times.
 
-    Benchmarks/compare EARLIER LATER [--clusters N] [--pairs N]
+    Benchmarks/run compare EARLIER LATER [--clusters N] [--pairs N]
 
-Requires gcc and two release builds of orchestra.
+EARLIER and LATER are release builds of orchestra.
 """
 
 import argparse
@@ -15,14 +14,17 @@ import collections
 import statistics
 import urllib.parse
 
-from local_cluster import local_cluster
-from report import compile_program, cpu_seconds, head, json_lines, row
+from shared.local_cluster import local_cluster
+from shared.report import compile_program, cpu_seconds, head, json_lines, row
+
+PRODUCTS = []
 
 
 def measure(cluster, callers, seconds):
     """Returns the workflows per second, and each process's CPU time per workflow in microseconds."""
     gateway = urllib.parse.urlsplit(cluster["gateways"][0])
-    command = [compile_program("workflow_load", "-lpthread"), gateway.hostname, gateway.port, seconds, callers]
+    load = compile_program("Scenarios/shared/workflow_load.c", "-lpthread")
+    command = [load, gateway.hostname, gateway.port, seconds, callers]
     before = {name: cpu_seconds(pid) for name, pid in cluster["pids"].items()}
     seen = json_lines(command)[0]
     spent = {name: (cpu_seconds(pid) - before[name]) / seen["n"] * 1e6 for name, pid in cluster["pids"].items()}
@@ -57,7 +59,7 @@ def show(callers, rounds, processes):
 
 
 def main():
-    arguments = argparse.ArgumentParser(description="Compare two builds on benchmark C in alternating rounds.")
+    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     arguments.add_argument("earlier", help="the executable of the earlier build")
     arguments.add_argument("later", help="the executable of the later build")
     arguments.add_argument("--clusters", type=int, default=5, help="clusters to start for each build (default 5)")

@@ -1,12 +1,11 @@
-#!/usr/bin/env python3
-"""Benchmark D: failure detection time with real processes, compared with Serf (HashiCorp's memberlist).
+"""Failure detection time with real processes, compared with Serf (HashiCorp's memberlist).
 
 Each round kills (SIGKILL) or freezes (SIGSTOP) one member, and measures the time until the last survivor detects the
 failure. The benchmark then splits the network into two halves, heals it, and measures the time until every member sees
 all members again. Each process has its own network namespace. Serf runs with its default settings (`-profile=lan`).
 Install it with `apt-get install serf`.
 
-    Benchmarks/membership [--nodes 5 25] [--rounds 20] [--partition 120] [--only orchestra] [--binary PATH]
+    Benchmarks/run failure-detection [--nodes 5 25] [--rounds 20] [--partition 120] [--only orchestra] [--binary PATH]
 """
 
 import argparse
@@ -18,13 +17,16 @@ import sys
 import tempfile
 import time
 
-from report import ROOT, Goals, head, row
+from shared.report import ROOT, Goals, head, row
 
 sys.path.insert(0, str(ROOT / "Tests/Chaos"))
 
 import isolation  # noqa: E402
 import network as networks  # noqa: E402
 from membership import BINARY, GOALS, SIGNALS, STALL, Failure, Members, Orchestra  # noqa: E402
+
+PRODUCTS = ["orchestra"]
+SETUP = "--bench"
 
 IDLE_SECONDS = 10
 
@@ -115,7 +117,7 @@ def main():
     if Serf in kinds and not shutil.which("serf"):
         print("Serf is not installed, so the comparison is skipped.", flush=True)
         kinds.remove(Serf)
-    print(f"\nD. Failure detection by real processes ({options.rounds} rounds each; seconds)\n")
+    print(f"\nFailure detection by real processes ({options.rounds} rounds each; seconds)\n")
     head(
         "nodes", "system", "SIGKILL detected by all, median / p99", "SIGSTOP detected by all, median / p99",
         f"{options.partition:.0f} s partition: time to detect", "time to converge after healing",

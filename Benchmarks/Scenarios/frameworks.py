@@ -1,18 +1,17 @@
-#!/usr/bin/env python3
-"""Benchmark K: Orchestra compared with LangGraph and Temporal in the same run.
+"""Conversations and workflows, compared with LangGraph and Temporal.
 
 * Conversation: an agent answers a question with two model calls and one tool call. The fake model responds immediately.
-  LangGraph runs in one process and stores its checkpoints in SQLite (peers/langgraph_desk.py).
+  LangGraph runs in one process and stores its checkpoints in SQLite (Baselines/langgraph_desk.py).
 * Workflow: a client starts a workflow with one activity and waits for the result. Temporal runs as its development
-  server on SQLite, with a Python worker (peers/temporal_worker.py). A production installation of Temporal is faster.
+  server on SQLite, with a Python worker (Baselines/temporal_worker.py). A production installation of Temporal is
+  faster.
 
 The systems take turns, with 1 and with 32 callers, and the table shows the median of the rounds. CPU time includes the
 servers and workers, but not the callers or the model. Orchestra uses its local broker, which does not call fsync.
 
-    Benchmarks/frameworks [--rounds N] [--seconds N] [--temporal PATH] [--binary PATH] [--desk-binary PATH]
+    Benchmarks/run frameworks [--rounds N] [--seconds N] [--temporal PATH] [--binary PATH] [--desk-binary PATH]
 
-Requires orchestra and support-desk in .build/release, which `make bench` builds. Temporal is measured only if its
-`temporal` command is installed.
+Temporal is measured only if its `temporal` command is installed.
 """
 
 import argparse
@@ -29,19 +28,20 @@ import tempfile
 import time
 import uuid
 
-from local_cluster import local_cluster
-from report import ROOT, Goals, cpu_seconds, head, number, row, running
-
-if not sys.prefix.startswith(str(ROOT / ".venv")):
-    os.execv(ROOT / ".venv/bin/python", [str(ROOT / ".venv/bin/python"), *sys.argv])
+from shared.local_cluster import local_cluster
+from shared.report import ROOT, Goals, cpu_seconds, head, number, row, running
 
 sys.path.insert(0, str(ROOT / "Tests/Conformance"))
 
 import temporalio.client  # noqa: E402
 from broker_process import free_port  # noqa: E402
-from peers.fake_model import TOOL_QUESTION, FakeModel, ask, http_client  # noqa: E402
+from shared.fake_model import TOOL_QUESTION, FakeModel, ask, http_client  # noqa: E402
 
-PEERS = ROOT / "Benchmarks/peers"
+PRODUCTS = ["orchestra", "support-desk"]
+SETUP = "--bench"
+REQUIREMENTS = "client-requirements.txt"
+
+PEERS = ROOT / "Benchmarks/Baselines"
 CALLERS = (1, 32)
 TEXT = "The parcel left the warehouse on Monday. It arrived on Wednesday."
 
@@ -150,7 +150,7 @@ async def compare(work, launchers, options):
 
 
 async def run(options):
-    print(f"\nK. Other frameworks ({os.cpu_count()} cores)\n")
+    print(f"\nOther frameworks ({os.cpu_count()} cores)\n")
     head("work", "callers", "system", "per second", "p50 ms", "CPU ms per request")
     ours, langgraph, temporal = "orchestra", "peer: LangGraph", "peer: Temporal development server"
     with FakeModel() as model:
@@ -184,7 +184,7 @@ def main():
     options = arguments.parse_args()
     for binary in (options.binary, options.desk_binary):
         if not pathlib.Path(binary).exists():
-            sys.exit(f"{binary} is missing. Run `make bench` to build it.")
+            sys.exit(f"{binary} is missing. Check the path, or omit --no-build.")
     if options.temporal and not shutil.which(options.temporal):
         arguments.error(f"--temporal: {options.temporal} is not an executable.")
     asyncio.run(run(options))

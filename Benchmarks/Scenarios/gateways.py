@@ -1,13 +1,11 @@
-#!/usr/bin/env python3
-"""Benchmark I: the cost of gateway features other than starting workflows.
+"""The cost of API keys, tracing, lists and event streams in a gateway.
 
-* API keys and tracing: runs benchmark C with 64 callers, alternating between both features enabled and both disabled.
+* API keys and tracing: runs the workload of http-workflows with 64 callers, alternating between both features enabled
+  and both disabled.
 * Listing: lists the newest 50 of 100,000 workflows.
 * Event streams: opens streams for 1,000 workflows on one gateway, and then cancels each workflow.
 
-    Benchmarks/gateways [--binary B]
-
-Requires gcc and .build/release/orchestra, which `make build` builds.
+    Benchmarks/run gateways [--binary B]
 """
 
 import argparse
@@ -23,8 +21,10 @@ import threading
 import time
 import urllib.parse
 
-from local_cluster import local_cluster
-from report import ROOT, Goals, compile_program, head, row, usage
+from shared.local_cluster import local_cluster
+from shared.report import ROOT, Goals, compile_program, head, row, usage
+
+PRODUCTS = ["orchestra"]
 
 CALLERS, STREAMS = 64, 1000
 
@@ -109,14 +109,14 @@ async def measure_streams(gateway, pid):
 
 
 def main():
-    arguments = argparse.ArgumentParser(description="Benchmark I: gateways.")
+    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     arguments.add_argument("--binary", default=str(ROOT / ".build/release/orchestra"))
     arguments.add_argument("--seconds", type=float, default=10, help="duration of each workflow round (default 10)")
     arguments.add_argument("--workflows", type=int, default=100_000, help="workflows to create (default 100,000)")
     options = arguments.parse_args()
     if not pathlib.Path(options.binary).exists():
-        sys.exit(f"{options.binary} is missing. Run `make build` to build it.")
-    program, collector = compile_program("workflow_load", "-lpthread"), Collector()
+        sys.exit(f"{options.binary} is missing. Check the path, or omit --no-build.")
+    program, collector = compile_program("Scenarios/shared/workflow_load.c", "-lpthread"), Collector()
     closed = {
         "ORCHESTRA_GATEWAY_AUTH_MODE": "required",
         "ORCHESTRA_TRACES_ENDPOINT": f"http://127.0.0.1:{collector.server_port}",
@@ -146,7 +146,7 @@ def main():
         nothing = asyncio.run(measure_list(gateway, "limit=50&status=failed"))
         grown, times = asyncio.run(measure_streams(gateway, cluster["pids"]["gateway-1"]))
 
-    print(f"\nI. Gateways ({os.cpu_count()} cores)\n")
+    print(f"\nGateways ({os.cpu_count()} cores)\n")
     head("", "median", "p98")
     row("workflows/s without keys and traces", f"{middle['plain']:,.0f}", "")
     row("workflows/s with keys and traces", f"{middle['guarded']:,.0f}", "")

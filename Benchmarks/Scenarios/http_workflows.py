@@ -1,14 +1,11 @@
-#!/usr/bin/env python3
-"""Benchmark C: end-to-end workflows on a fresh local cluster, compared with a baseline and Celery in the same run.
+"""End-to-end workflows over HTTP on a new local cluster, compared with a baseline and Celery.
 
 The Orchestra measurement (workflow_load.c) covers the whole path: HTTP request, start event, workflow grain, task,
 agent, task result, workflow grain and HTTP response. The baseline (kafka_hops.c) is three Kafka hops in C on the same
-broker, without HTTP, state or transactions. Celery runs on Redis behind an HTTP server (peers/summaries.py) and uses
-the same load generator as Orchestra. Absolute numbers vary with the machine, so compare the ratios.
+broker, without HTTP, state or transactions. Celery runs on Redis behind an HTTP server (Baselines/summaries.py) and
+uses the same load generator as Orchestra. Absolute numbers vary with the machine, so compare the ratios.
 
-    Benchmarks/run [--seconds N] [--partitions P]
-
-Requires gcc and .build/release/orchestra, which `make build` builds.
+    Benchmarks/run http-workflows [--seconds N] [--partitions P]
 """
 
 import argparse
@@ -21,12 +18,15 @@ import sys
 import tempfile
 import urllib.parse
 
-from local_cluster import local_cluster
-from report import ROOT, Goals, compile_program, head, json_lines, row, running, usage
+from shared.local_cluster import local_cluster
+from shared.report import ROOT, Goals, compile_program, head, json_lines, row, running, usage
 
 sys.path.insert(0, str(ROOT / "Tests/Conformance"))
 
 from broker_process import free_port, wait_until  # noqa: E402
+
+PRODUCTS = ["orchestra"]
+SETUP = "--bench"
 
 ORCHESTRA = ROOT / ".build/release/orchestra"
 ROUNDS = ["1", "16", "64"]
@@ -52,7 +52,7 @@ def celery_on_redis():
     server += ["--workers", os.cpu_count(), "--no-access-log"]
     quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
     environment = os.environ | {"REDIS_URL": f"redis://127.0.0.1:{redis_port}"}
-    python = quiet | {"cwd": ROOT / "Benchmarks/peers", "env": environment}
+    python = quiet | {"cwd": ROOT / "Benchmarks/Baselines", "env": environment}
     with tempfile.TemporaryDirectory() as data, running(redis, cwd=data, **quiet):
         wait_until(lambda: accepts(redis_port), "Redis accepts connections")
         with running(worker, **python), running(server, **python):
@@ -74,30 +74,30 @@ def measure_celery(load, seconds):
 
 def show_goals(silos, baseline, ours):
     goals = Goals()
-    alone, many = ours["C-c1"], ours["C-c64"]
+    alone, many = ours["callers-1"], ours["callers-64"]
     if silos == 1:
         goals.at_most("one silo, 1 at a time, p50", alone["p50_us"] / 1000, 15, " ms")
         goals.at_least("one silo, 64 at a time", many["per_s"], 1000, "/s")
     goals.at_most("1 at a time, p50", alone["p50_us"] / 1000, 10, " ms")
     goals.at_most("1 at a time, p99", alone["p99_us"] / 1000, 30, " ms")
     goals.at_least("64 at a time", many["per_s"], 2000, "/s")
-    goals.at_least("64 at a time, ratio to baseline", many["per_s"] / baseline["C-c64"]["per_s"], 0.4)
+    goals.at_least("64 at a time, ratio to baseline", many["per_s"] / baseline["callers-64"]["per_s"], 0.4)
     goals.at_most("64 at a time, p50", many["p50_us"] / 1000, 40, " ms")
     goals.at_most("64 at a time, p99", many["p99_us"] / 1000, 120, " ms")
     goals.show()
 
 
 def main():
-    arguments = argparse.ArgumentParser(description="Benchmark C: end-to-end workflows, compared with a baseline.")
+    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     arguments.add_argument("--seconds", type=float, default=10, help="duration of each round (default 10)")
     arguments.add_argument("--partitions", type=int, default=16, help="partitions for each topic (default 16)")
     arguments.add_argument("--silos", type=int, default=1, help="number of silos (default 1)")
     arguments.add_argument("--agents", type=int, default=1, help="number of agent workers (default 1)")
     options = arguments.parse_args()
     if not ORCHESTRA.exists():
-        sys.exit(f"{ORCHESTRA} is missing. Run `make build` to build it.")
-    hops = compile_program("kafka_hops", "-lrdkafka")
-    load = compile_program("workflow_load", "-lpthread")
+        sys.exit(f"{ORCHESTRA} is missing. Check the path, or omit --no-build.")
+    hops = compile_program("Baselines/kafka_hops.c", "-lrdkafka")
+    load = compile_program("Scenarios/shared/workflow_load.c", "-lpthread")
 
     celery = {entry["bench"]: entry for entry in measure_celery(load, options.seconds)}
     with local_cluster(ORCHESTRA, options.silos, options.agents, partitions=options.partitions) as cluster:
@@ -112,10 +112,10 @@ def main():
 
     machine = f"{os.cpu_count()} cores, {platform.machine()}"
     nodes = f"{options.partitions} partitions; silos: {options.silos}, agents: {options.agents}, gateways: 1"
-    print(f"\nC. Workflow, HTTP to HTTP ({machine}; {nodes})\n")
+    print(f"\nWorkflow, HTTP to HTTP ({machine}; {nodes})\n")
     head("callers", "system", "per second", "p50 ms", "p99 ms", "ratio to baseline")
     for entry in ours:
-        count = int(entry["bench"].removeprefix("C-c"))
+        count = int(entry["bench"].removeprefix("callers-"))
         base, peer = baseline[entry["bench"]], celery.get(entry["bench"])
         for name, line in (("baseline: 3 hops in C", base), ("orchestra", entry), ("peer: Celery on Redis", peer)):
             if not line:

@@ -1,5 +1,4 @@
-#!/usr/bin/env python3
-"""Retrieval benchmark: the recall of keyword, vector and hybrid search in Orchestra's own documentation.
+"""The recall of keyword, vector and hybrid search in Orchestra's own documentation.
 
 Each line of retrieval-questions.jsonl has a paraphrased question, the file that answers it, and a phrase of the answer.
 The questions were written before any search had run. Do not change them, and do not tune the ranking on them.
@@ -10,10 +9,7 @@ The questions were written before any search had run. Do not change them, and do
 The mean reciprocal rank (MRR) counts a question without such a passage as 0. The embeddings come from the model
 sentence-transformers/all-MiniLM-L6-v2, which the script downloads from Hugging Face.
 
-    .venv/bin/python Benchmarks/retrieval [--binary B] [--revision R] [--postgres URL] [--store S]
-
-Requires .build/release/chaos-orchestra and the packages in Benchmarks/retrieval-requirements.txt.
-`make bench-retrieval` provides both.
+    Benchmarks/run retrieval [--binary B] [--revision R] [--postgres URL] [--store S]
 """
 
 import json
@@ -26,8 +22,12 @@ import huggingface_hub
 import numpy
 import onnxruntime
 import tokenizers
-from knowledge import MODES, argument_parser, embedding_server, running_collection, selected_stores, storage
-from report import ROOT, head, row
+from shared.knowledge import MODES, argument_parser, embedding_server, running_collection, selected_stores, storage
+from shared.report import ROOT, head, row
+
+PRODUCTS = ["chaos-orchestra"]
+SETUP = "--tests"
+REQUIREMENTS = "retrieval-requirements.txt"
 
 MODEL = "sentence-transformers/all-MiniLM-L6-v2"
 # An ONNX export of the same model, for mirrors that have only the original's PyTorch weights.
@@ -96,7 +96,9 @@ def main():
     arguments.add_argument("--revision", help=f"the Git revision of docs/ (default {REVISION}, or else the work tree)")
     options = arguments.parse_args()
     stores, model, rows = selected_stores(options), Model(), []
-    questions = [json.loads(line) for line in (ROOT / "Benchmarks/retrieval-questions.jsonl").read_text().splitlines()]
+    questions = [
+        json.loads(line) for line in (ROOT / "Benchmarks/Scenarios/retrieval-questions.jsonl").read_text().splitlines()
+    ]
     with tempfile.TemporaryDirectory() as scratch, embedding_server(MODEL, model.embed) as embedding:
         docs, origin = documentation(options.revision, scratch)
         for question in questions:

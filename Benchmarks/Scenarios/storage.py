@@ -1,12 +1,13 @@
-#!/usr/bin/env python3
-"""Benchmark L: state that is larger than memory. Each scenario starts a new local cluster with three silos.
+"""Memory, restarts and lists with state that is larger than memory.
+
+Each workload starts a new local cluster with three silos.
 
   conversations  Stores conversations of 100 KB, restarts the cluster, and reads conversations that are not in memory.
   list           Stores a million workflows with search attributes, and lists them with several filters.
 
-    Benchmarks/storage [SCENARIO ...] [--binary PATH] [--conversations N] [--workflows N]
+    Benchmarks/run storage [WORKLOAD ...] [--binary PATH] [--conversations N] [--workflows N]
 
-Requires .build/release/chaos-orchestra, which `make bench-storage` builds, and 40 GB of free disk space.
+It needs 40 GB of free disk space.
 """
 
 import argparse
@@ -16,18 +17,17 @@ import pathlib
 import random
 import secrets
 import statistics
-import sys
 import tempfile
 import time
 
-from local_cluster import local_cluster
-from report import ROOT, Goals, head, number, row, usage
+import aiohttp
+from shared.fake_model import FakeModel
+from shared.local_cluster import local_cluster
+from shared.report import ROOT, Goals, head, number, row, usage
 
-if not sys.prefix.startswith(str(ROOT / ".venv")):
-    os.execv(ROOT / ".venv/bin/python", [str(ROOT / ".venv/bin/python"), *sys.argv])
-
-import aiohttp  # noqa: E402
-from peers.fake_model import FakeModel  # noqa: E402
+PRODUCTS = ["chaos-orchestra"]
+SETUP = "--tests"
+REQUIREMENTS = "client-requirements.txt"
 
 # A conversation has one question and one answer of this size.
 MESSAGE_BYTES = 50_000
@@ -131,24 +131,24 @@ def list_workflows(options, folder, goals):
             goals.at_most(f"list with {query}, p98", percentile(durations, 98), 100, " ms")
 
 
-SCENARIOS = {"conversations": conversations, "list": list_workflows}
+WORKLOADS = {"conversations": conversations, "list": list_workflows}
 
 
 def main():
-    arguments = argparse.ArgumentParser(description="Benchmark L: state that is larger than memory.")
-    arguments.add_argument("scenarios", nargs="*", metavar="SCENARIO", help=" or ".join(SCENARIOS))
+    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    arguments.add_argument("workloads", nargs="*", metavar="WORKLOAD", help=" or ".join(WORKLOADS))
     arguments.add_argument("--binary", default=str(ROOT / ".build/release/chaos-orchestra"))
     arguments.add_argument("--conversations", type=int, default=40_000, help="default 40,000, which is 4 GB")
     arguments.add_argument("--workflows", type=int, default=1_000_000, help="default 1,000,000")
     options = arguments.parse_args()
-    if unknown := set(options.scenarios) - set(SCENARIOS):
-        arguments.error(f"There is no scenario {unknown.pop()}. Use {' or '.join(SCENARIOS)}.")
-    print(f"\nL. Storage ({os.cpu_count()} cores)\n")
+    if unknown := set(options.workloads) - set(WORKLOADS):
+        arguments.error(f"There is no workload {unknown.pop()}. Use {' or '.join(WORKLOADS)}.")
+    print(f"\nStorage ({os.cpu_count()} cores)\n")
     head("measurement", "value")
     goals = Goals()
-    for name in options.scenarios or SCENARIOS:
+    for name in options.workloads or WORKLOADS:
         with tempfile.TemporaryDirectory(prefix="orchestra-bench-") as folder:
-            SCENARIOS[name](options, pathlib.Path(folder), goals)
+            WORKLOADS[name](options, pathlib.Path(folder), goals)
     goals.show()
 
 

@@ -1,5 +1,4 @@
-#!/usr/bin/env python3
-"""Vector store benchmark: the search latency and memory of a collection with 100,000 chunks of 384 dimensions.
+"""The search latency and memory of a collection with 100,000 chunks of 384 dimensions.
 
 Each chunk has about 800 bytes, and each question has 8 words. Words follow Zipf's law over a vocabulary of 50,000,
 whose most frequent words are English stop words. A fake embedding server returns clustered vectors immediately.
@@ -11,10 +10,7 @@ For each store, the script takes these steps with one silo, one worker and one g
 3. It restarts the cluster, so that the first search is cold. PostgreSQL is not restarted.
 4. It sends one search at a time to the gateway, and compares the vector results with an exact scan.
 
-    .venv/bin/python Benchmarks/vectors [--binary B] [--postgres URL] [--store S] [--data-dir D [--skip-load]]
-
-Requires .build/release/chaos-orchestra and the packages in Benchmarks/retrieval-requirements.txt.
-`make bench-retrieval` provides both.
+    Benchmarks/run vectors [--binary B] [--postgres URL] [--store S] [--data-dir D [--skip-load]]
 """
 
 import hashlib
@@ -27,8 +23,12 @@ import tempfile
 import time
 
 import numpy
-from knowledge import MODES, argument_parser, embedding_server, running_collection, selected_stores, storage
-from report import Goals, head, number, row, usage
+from shared.knowledge import MODES, argument_parser, embedding_server, running_collection, selected_stores, storage
+from shared.report import Goals, head, number, row, usage
+
+PRODUCTS = ["chaos-orchestra"]
+SETUP = "--tests"
+REQUIREMENTS = "retrieval-requirements.txt"
 
 DIMENSIONS = 384
 CHUNK_BYTES = 800

@@ -1,5 +1,4 @@
-#!/usr/bin/env python3
-"""WebSocket benchmark: the memory and delivery latency of one gateway with 5,000 connections.
+"""The memory and delivery latency of one gateway with 5,000 WebSocket connections.
 
 Each connection belongs to a different user of one tenant, and follows that user's notifications.
 
@@ -9,9 +8,7 @@ Each connection belongs to a different user of one tenant, and follows that user
 A latency lasts from the request that starts the workflow until a client has received the notification. All clients run
 in this process, so the broadcast's latency includes the time that Python needs to read the messages.
 
-    .venv/bin/python Benchmarks/websockets [--binary B] [--connections N]
-
-Requires .build/release/chaos-orchestra and the packages in Benchmarks/requirements.txt. `make bench` provides both.
+    Benchmarks/run websockets [--binary B] [--connections N]
 """
 
 import argparse
@@ -28,8 +25,12 @@ import time
 
 import aiohttp
 from cryptography.hazmat.primitives.asymmetric import ed25519
-from local_cluster import local_cluster
-from report import ROOT, head, number, row, usage
+from shared.local_cluster import local_cluster
+from shared.report import ROOT, head, number, row, usage
+
+PRODUCTS = ["chaos-orchestra"]
+SETUP = "--tests"
+REQUIREMENTS = "client-requirements.txt"
 
 # The number of users who subscribe or connect at the same time.
 CONCURRENCY = 50
@@ -112,14 +113,14 @@ async def measure(gateway, pid, options):
 
 
 def main():
-    arguments = argparse.ArgumentParser(description="WebSocket benchmark: memory and delivery latency.")
+    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     arguments.add_argument("--binary", default=str(ROOT / ".build/release/chaos-orchestra"))
     arguments.add_argument("--connections", type=int, default=5_000, help="connections and users (default 5,000)")
     arguments.add_argument("--notifications", type=int, default=500, help="notifications to one user (default 500)")
     arguments.add_argument("--broadcasts", type=int, default=10, help="notifications to all users (default 10)")
     options = arguments.parse_args()
     if not pathlib.Path(options.binary).exists():
-        sys.exit(f"{options.binary} is missing. Run `make bench` to build it.")
+        sys.exit(f"{options.binary} is missing. Check the path, or omit --no-build.")
     # The cluster inherits the limit.
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard != resource.RLIM_INFINITY and hard < options.connections + 1_000:

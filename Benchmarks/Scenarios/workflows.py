@@ -1,15 +1,13 @@
-#!/usr/bin/env python3
-"""Benchmarks G and H: workflows written as functions, on two silos and one agent worker.
+"""Running and waiting workflows that are written as functions, on two silos and one agent worker.
 
-G runs 64 workflows concurrently. Each has ten sequential steps, performed by an agent that returns immediately. For
-comparison, DBOS runs the same ten steps as functions in one process and stores its workflows in SQLite
-(peers/ten_steps.py).
+The first part runs 64 workflows concurrently. Each has ten sequential steps, performed by an agent that returns
+immediately. For comparison, DBOS runs the same ten steps as functions in one process and stores its workflows in SQLite
+(Baselines/ten_steps.py).
 
-H starts workflows that wait for human input. It measures the silo memory per workflow and the total CPU usage.
+The second part starts workflows that wait for human input. It measures the silo memory per workflow and the total CPU
+usage.
 
-    Benchmarks/workflows [--count N] [--waiting N]
-
-Requires .build/release/TransportBenchmark, which `make bench` builds.
+    Benchmarks/run workflows [--count N] [--waiting N]
 """
 
 import argparse
@@ -21,8 +19,11 @@ import sys
 import tempfile
 import time
 
-from local_cluster import local_cluster
-from report import ROOT, Goals, head, row, usage
+from shared.local_cluster import local_cluster
+from shared.report import ROOT, Goals, head, row, usage
+
+PRODUCTS = ["TransportBenchmark"]
+SETUP = "--bench"
 
 STEPS, OUTSTANDING, SILOS, PARTITIONS = 10, 64, 2, 16
 
@@ -43,20 +44,20 @@ def silo_memory(cluster):
 
 def measure_dbos(count):
     """Returns the number of steps that DBOS runs per second."""
-    python, program = ROOT / ".venv/bin/python", ROOT / "Benchmarks/peers/ten_steps.py"
+    python, program = ROOT / ".venv/bin/python", ROOT / "Benchmarks/Baselines/ten_steps.py"
     with tempfile.TemporaryDirectory() as folder:
         command = [python, program, folder, str(count), str(STEPS), str(OUTSTANDING)]
         return float(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout.split()[-1])
 
 
 def main():
-    arguments = argparse.ArgumentParser(description="Benchmarks G and H: workflows written as functions.")
-    arguments.add_argument("--count", type=int, default=5000, help="number of workflows for G (default 5,000)")
-    arguments.add_argument("--waiting", type=int, default=100_000, help="number of workflows for H (default 100,000)")
+    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    arguments.add_argument("--count", type=int, default=5000, help="ten-step workflows (default 5,000)")
+    arguments.add_argument("--waiting", type=int, default=100_000, help="waiting workflows (default 100,000)")
     arguments.add_argument("--binary", default=str(ROOT / ".build/release/TransportBenchmark"))
     options = arguments.parse_args()
     if not pathlib.Path(options.binary).exists():
-        sys.exit(f"{options.binary} is missing. Run `make bench` to build it.")
+        sys.exit(f"{options.binary} is missing. Check the path, or omit --no-build.")
     peer = measure_dbos(max(options.count // 10, 50))
     with local_cluster(options.binary, SILOS, agents=1, partitions=PARTITIONS) as cluster:
         load(options.binary, cluster, "workflows", 200)
@@ -74,12 +75,18 @@ def main():
         idle = (cpu(cluster) - idle) / 20
 
     steps = seen["done"] * STEPS / seen["seconds"]
-    print(f"\nG. Workflows of {STEPS} steps, {OUTSTANDING} at a time ({SILOS} silos, {os.cpu_count()} cores)\n")
+    print(f"\nWorkflows of {STEPS} steps, {OUTSTANDING} at a time ({SILOS} silos, {os.cpu_count()} cores)\n")
     head("", "steps/s", "workflow p50 ms", "p99 ms", "total CPU µs per step")
     row("DBOS on SQLite", f"{peer:,.0f}", "", "", "")
-    row("Orchestra", f"{steps:,.0f}", f"{seen['p50_ms']:.0f}", f"{seen['p99_ms']:.0f}", f"{spent / seen['done'] / STEPS * 1e6:.0f}")
+    row(
+        "Orchestra",
+        f"{steps:,.0f}",
+        f"{seen['p50_ms']:.0f}",
+        f"{seen['p99_ms']:.0f}",
+        f"{spent / seen['done'] / STEPS * 1e6:.0f}",
+    )
     each = grown * 1024 / waiting["done"]
-    print(f"\nH. {waiting['done']:,} workflows that wait for a person\n")
+    print(f"\n{waiting['done']:,} workflows that wait for a person\n")
     head("started/s", "silo memory per workflow, KB", "% of a core while they wait")
     row(f"{waiting['done'] / waiting['seconds']:,.0f}", f"{each:.2f}", f"{idle * 100:.1f}")
     goals = Goals()

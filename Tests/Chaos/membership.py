@@ -8,7 +8,8 @@ own members during the partition.
 
     Tests/Chaos/membership.py [--nodes N] [--rounds R] [--partition SECONDS] [--binary PATH]
 
-The exit status is 0 if the goals are met and 1 otherwise. Benchmarks/membership measures more and compares with Serf.
+The exit status is 0 if the goals are met and 1 otherwise. Benchmarks/run failure-detection measures more and compares
+with Serf.
 """
 
 import argparse

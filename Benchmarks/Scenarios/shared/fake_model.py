@@ -1,4 +1,4 @@
-"""A fake model server for Benchmarks/agents and Benchmarks/frameworks, and a client that asks an agent a question.
+"""A fake model server for the scenarios with agents, and a client that asks an agent a question.
 
 The server implements OpenAI's chat completions API, with and without streaming. It replies to TOOL_QUESTION with a call
 to the support desk's `lookUpOrder` tool. It replies to every other message, including a tool result, with text.

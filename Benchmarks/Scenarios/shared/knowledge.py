@@ -16,8 +16,9 @@ import urllib.parse
 
 import orjson
 import psycopg
-from local_cluster import local_cluster
-from report import ROOT
+
+from shared.local_cluster import local_cluster
+from shared.report import ROOT
 
 MODES = ("keyword", "vector", "hybrid")
 
@@ -40,7 +41,7 @@ def argument_parser(description):
 def selected_stores(options):
     """Checks the common options, and returns the names of the stores to measure."""
     if not pathlib.Path(options.binary).exists():
-        sys.exit(f"{options.binary} is missing. Run `make bench-retrieval` to build it.")
+        sys.exit(f"{options.binary} is missing. Check the path, or omit --no-build.")
     if options.store == "postgres" and not options.postgres:
         sys.exit("--store postgres needs --postgres or POSTGRES_URL.")
     if options.store:

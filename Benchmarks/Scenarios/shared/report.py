@@ -6,7 +6,7 @@ import os
 import pathlib
 import subprocess
 
-ROOT = pathlib.Path(__file__).resolve().parent.parent
+ROOT = pathlib.Path(__file__).resolve().parents[3]
 BUILD = ROOT / ".build/benchmarks"
 
 
@@ -55,12 +55,12 @@ def number(figure):
     return f"{figure:,.0f}" if figure >= 100 else f"{figure:.1f}" if figure >= 10 else f"{figure:.2f}"
 
 
-def compile_program(name, *libraries):
-    """Compiles a program in this folder if its binary is missing or stale, and returns the binary's path.
+def compile_program(path, *libraries):
+    """Compiles a program if its binary is missing or stale, and returns the binary's path.
 
-    `name` is either a C file without its extension or a C++ file with its `.cpp` extension.
+    `path` names a C or C++ file, relative to the Benchmarks folder.
     """
-    source = ROOT / "Benchmarks" / (name if name.endswith(".cpp") else f"{name}.c")
+    source = ROOT / "Benchmarks" / path
     compiler = ["g++", "-std=c++17"] if source.suffix == ".cpp" else ["gcc", "-std=gnu11"]
     binary = BUILD / source.stem
     BUILD.mkdir(parents=True, exist_ok=True)

@@ -1,6 +1,6 @@
-"""Runs the baseline of benchmarks B and F (kafka_loop.c), which consumes, counts per key and produces exactly once.
+"""Runs the baseline of the streams and commands scenarios.
 
-Requires the Python environment in .venv.
+The baseline (Baselines/kafka_loop.c) consumes, counts per key and produces exactly once.
 """
 
 import json
@@ -9,7 +9,8 @@ import subprocess
 import sys
 
 from confluent_kafka.admin import AdminClient, NewTopic
-from report import compile_program, cpu_seconds
+
+from shared.report import compile_program, cpu_seconds
 
 PARTITIONS = 8
 
@@ -23,7 +24,7 @@ def make_topics(bootstrap, *names):
 
 def measure(bootstrap, folder, topic, records, command):
     """Runs `command` until all its output is consumed. Returns records per second and CPU microseconds per record."""
-    loop = compile_program("kafka_loop", "-lrdkafka")
+    loop = compile_program("Baselines/kafka_loop.c", "-lrdkafka")
     reader = subprocess.Popen([loop, "consume", bootstrap, topic, str(records)], stdout=subprocess.PIPE, text=True)
     with open(pathlib.Path(folder) / f"{topic}.log", "w", encoding="utf-8") as log:
         contestant = subprocess.Popen(command, stdout=log, stderr=log, cwd=folder)
@@ -43,7 +44,7 @@ def measure(bootstrap, folder, topic, records, command):
 def measure_baseline(bootstrap, folder, records, schema=1):
     """Fills the `readings` topic with records that carry the given schema ID, and measures the baseline on it."""
     make_topics(bootstrap, "readings", "floor-readings")
-    loop = compile_program("kafka_loop", "-lrdkafka")
+    loop = compile_program("Baselines/kafka_loop.c", "-lrdkafka")
     subprocess.run([loop, "produce", bootstrap, "readings", str(records), str(schema)], check=True)
     command = [loop, "loop", bootstrap, "readings", "floor-readings"]
     return measure(bootstrap, folder, "floor-readings", records, command)

@@ -1,4 +1,4 @@
-// The closed-loop load generator of benchmark C, which runs workflows through a gateway.
+// The closed-loop load generator of the http-workflows scenario, which runs workflows through a gateway.
 //
 // Each caller keeps one connection open. It starts a workflow, long-polls until the workflow completes, and repeats.
 // Latency is measured from the first byte of the POST request to the last byte of the GET response with the result.
@@ -184,7 +184,7 @@ int main(int argc, char **argv) {
       free(callers[i].latencies);
     }
     qsort(all, done, sizeof *all, by_value);
-    printf("{\"bench\": \"C-c%d\", \"peer\": \"orchestra\", \"n\": %ld, \"seconds\": %.3f, \"per_s\": %.1f, "
+    printf("{\"bench\": \"callers-%d\", \"peer\": \"orchestra\", \"n\": %ld, \"seconds\": %.3f, \"per_s\": %.1f, "
            "\"p50_us\": %.1f, \"p99_us\": %.1f, \"refused\": %ld, \"failed\": %ld}\n",
            count, done, elapsed, done / elapsed, done ? all[done / 2] : 0, done ? all[done * 99 / 100] : 0, refused,
            failed);

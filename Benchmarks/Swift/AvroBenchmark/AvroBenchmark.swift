@@ -10,10 +10,12 @@ import OrchestraRecords
 ///
 /// avro-c reuses one value and keeps its strings as C strings. The generated code creates a new Swift struct with its
 /// own strings on every iteration. Both perform only the validation that they perform in production.
+///
+/// The optional argument is the number of repetitions in each round.
 @main
 enum AvroBenchmark {
     static let rounds = 5
-    static let repetitions = 200_000
+    static let repetitions = CommandLine.arguments.dropFirst().first.flatMap { Int($0) } ?? 200_000
 
     static func main() throws {
         let event = WorkflowStartEvent(

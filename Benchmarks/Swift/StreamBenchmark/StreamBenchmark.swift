@@ -1,9 +1,9 @@
 public import Orchestra
 
-/// The application of benchmark B. It counts the readings per key and publishes each reading with its count, exactly
-/// once.
+/// The application of the streams scenario. It counts the readings per key and publishes each reading with its count,
+/// exactly once.
 ///
-/// `Benchmarks/streams` runs it.
+/// `Benchmarks/run streams` runs it.
 @main
 struct StreamBenchmark: OrchestraApplication {
     static let grains: [any Grain.Type] = [Tally.self]

@@ -6,7 +6,7 @@ import OrchestraPlacement
 import OrchestraTransport
 import Synchronization
 
-/// The grain of benchmark F. Each command changes its state, and the silo replies after the commit.
+/// The grain of the commands scenario. Each command changes its state, and the silo replies after the commit.
 struct TallyGrain: Grain, Codable {
     static let type: GrainType = "tally"
     var count = 0
@@ -23,7 +23,7 @@ struct TallyGrain: Grain, Codable {
     }
 }
 
-/// The load generator of benchmark F.
+/// The load generator of the commands scenario.
 ///
 /// `TransportBenchmark commands PORT,PORT,… PARTITIONS GRAINS CALLERS SECONDS` prints the results as one line of JSON.
 /// List the silo ports in the order in which `up` prints them.

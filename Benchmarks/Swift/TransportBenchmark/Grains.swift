@@ -3,7 +3,9 @@ import Logging
 import Orchestra
 import OrchestraTransport
 
-/// The application that benchmarks A, F, G and H call. Start it with `TransportBenchmark broker`, `silo` or `up`.
+/// The application that the calls, commands and workflows scenarios call.
+///
+/// Start it with `TransportBenchmark broker`, `silo` or `up`.
 struct EchoApplication: OrchestraApplication {
     static let grains: [any Grain.Type] = [EchoGrain.self, TallyGrain.self]
     static let workflows: [any Workflow.Type] = [TenSteps.self, Waiting.self]

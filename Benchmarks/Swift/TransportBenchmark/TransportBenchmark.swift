@@ -4,7 +4,7 @@ import NIOPosix
 import Orchestra
 import OrchestraTransport
 
-/// Runs benchmark A and its baselines.
+/// Runs the calls scenario and its baselines.
 ///
 /// Two processes echo a 100-byte string over one loopback TCP connection, using 10,000 keys. The benchmark measures
 /// rounds with 1, 64 and 1,024 calls in flight.
@@ -19,13 +19,13 @@ import OrchestraTransport
 /// - "transport" uses `CallClient` and `CallServer` with a Swift actor per key, so only the transport differs from
 ///   "nio-actor".
 /// - "grain" calls an in-memory grain per key through a typed reference. It needs a running silo of this program, which
-///   Benchmarks/calls starts.
+///   `Benchmarks/run calls` starts.
 ///
 /// For the first three, the server is a child process of this program, started with `serve NAME`. The server prints its
 /// port and exits when its standard input closes.
 ///
-/// This program is also the application and load generator of benchmarks F (Benchmarks/commands), G and H
-/// (Benchmarks/workflows). See ``DurableCommands`` and ``WorkflowLoad``.
+/// This program is also the application and load generator of the commands and workflows scenarios. See
+/// ``DurableCommands`` and ``WorkflowLoad``.
 @main
 enum TransportBenchmark {
     static let keyCount = 10_000

@@ -3,7 +3,7 @@ import Orchestra
 import OrchestraCore
 import Synchronization
 
-/// The workflow of benchmark G. It runs ten sequential steps with an agent that responds immediately.
+/// A workflow that runs ten sequential steps with an agent that responds immediately.
 struct TenSteps: Workflow {
     static let steps = 10
     var text: String
@@ -17,7 +17,7 @@ struct TenSteps: Workflow {
     }
 }
 
-/// The workflow of benchmark H. It waits for an approval.
+/// A workflow that waits for an approval.
 struct Waiting: Workflow {
     var text: String
 
@@ -28,7 +28,7 @@ struct Waiting: Workflow {
     }
 }
 
-/// The load generator of benchmarks G and H.
+/// The load generator of the workflows scenario.
 ///
 ///     TransportBenchmark workflows PORT,PORT,… PARTITIONS COUNT OUTSTANDING
 ///     TransportBenchmark waiting PORT,PORT,… PARTITIONS COUNT OUTSTANDING

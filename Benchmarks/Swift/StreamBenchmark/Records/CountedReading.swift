@@ -4,7 +4,7 @@
 public import OrchestraAvro
 public import OrchestraCore
 
-/// A reading with the running count for its key. Benchmark B writes it to the topic counted-readings.
+/// A reading with the running count for its key. It is written to the topic counted-readings.
 public struct CountedReading: AvroRecord {
     public static let avroName = "orchestra.benchmarks.CountedReading"
     public static let avroSchema = #"""
@@ -12,7 +12,7 @@ public struct CountedReading: AvroRecord {
           "type": "record",
           "name": "CountedReading",
           "namespace": "orchestra.benchmarks",
-          "doc": "A reading with the running count for its key. Benchmark B writes it to the topic counted-readings.",
+          "doc": "A reading with the running count for its key. It is written to the topic counted-readings.",
           "fields": [
             {"name": "count", "type": "long"},
             {"name": "payload", "type": "bytes"}

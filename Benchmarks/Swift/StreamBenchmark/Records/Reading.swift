@@ -4,7 +4,7 @@
 public import OrchestraAvro
 public import OrchestraCore
 
-/// An input event that benchmark B consumes from the topic readings, keyed by grain key.
+/// An input event that the streams scenario consumes from the topic readings, keyed by grain key.
 public struct Reading: AvroRecord {
     public static let avroName = "orchestra.benchmarks.Reading"
     public static let avroSchema = #"""
@@ -12,7 +12,7 @@ public struct Reading: AvroRecord {
           "type": "record",
           "name": "Reading",
           "namespace": "orchestra.benchmarks",
-          "doc": "An input event that benchmark B consumes from the topic readings, keyed by grain key.",
+          "doc": "An input event that the streams scenario consumes from the topic readings, keyed by grain key.",
           "fields": [
             {"name": "payload", "type": "bytes"}
           ]

@@ -3,7 +3,7 @@
 
 public import OrchestraAvro
 
-/// The state of benchmark B's grain, which counts the readings for one key.
+/// The state of the streams scenario's grain, which counts the readings for one key.
 public struct Tally: AvroRecord {
     public static let avroName = "orchestra.benchmarks.Tally"
     public static let avroSchema = #"""
@@ -11,7 +11,7 @@ public struct Tally: AvroRecord {
           "type": "record",
           "name": "Tally",
           "namespace": "orchestra.benchmarks",
-          "doc": "The state of benchmark B's grain, which counts the readings for one key.",
+          "doc": "The state of the streams scenario's grain, which counts the readings for one key.",
           "fields": [
             {"name": "count", "type": "long"}
           ]

@@ -1,0 +1,1 @@
+"""Helpers and load generators that the scenarios use."""
