@@ -1,7 +1,6 @@
 """Tests the ownership checker with valid and invalid changelogs."""
 
-import unittest
-
+import pytest
 from partitions import PROGRESS, Record, _PartitionChecker
 
 
@@ -40,8 +39,9 @@ class Changelog:
         return checker.report
 
 
-class OwnershipTests(unittest.TestCase):
-    def setUp(self):
+class TestOwnership:
+    @pytest.fixture(autouse=True)
+    def create_changelog(self):
         self.log = Changelog()
         self.log.claim("a")
         self.log.commit("a", 1)
@@ -49,9 +49,9 @@ class OwnershipTests(unittest.TestCase):
 
     def check(self, *expected):
         violations = self.log.checked_report().violations
-        self.assertEqual(len(violations) > 0, len(expected) > 0, violations)
+        assert (len(violations) > 0) == (len(expected) > 0), violations
         for text in expected:
-            self.assertTrue(any(text in violation for violation in violations), violations)
+            assert any(text in violation for violation in violations), violations
 
     def take_over(self):
         self.log.claim("b")
@@ -64,7 +64,7 @@ class OwnershipTests(unittest.TestCase):
         self.take_over()
         self.log.commit("b", 3)
         self.check()
-        self.assertEqual([silo for _, silo in self.log.checked_report().owners], ["a", "b"])
+        assert [silo for _, silo in self.log.checked_report().owners] == ["a", "b"]
 
     def test_old_owner_may_commit_until_it_is_fenced(self):
         self.log.claim("b")
@@ -123,7 +123,3 @@ class OwnershipTests(unittest.TestCase):
         self.log.epochs["a"] = 0
         self.log.commit("a", 4)
         self.check("in epoch 0 after epoch 1")
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -7,27 +7,22 @@ import http.client
 import http.server
 import itertools
 import json
-import os
-import pathlib
-import signal
 import socket
-import tempfile
 import threading
 import time
-import unittest
 import urllib.parse
 
+import pytest
 import scripted_model
 import standardwebhooks
 import websockets.sync.client
+from cases import ClusterCase
 from cryptography.hazmat.primitives.asymmetric import ed25519
-from running import Cluster, eventually, options
+from running import DISCONNECTED, eventually, request
 
 RUN = "workflows:run"
 READ = f"{RUN},workflows:read"
 DECIDE = f"{READ},workflows:decide"
-# The errors of a request to a gateway that has been killed.
-DISCONNECTED = (OSError, http.client.HTTPException)
 
 
 def encode(data):
@@ -36,16 +31,6 @@ def encode(data):
 
 def quote(text):
     return urllib.parse.quote(text, safe="")
-
-
-def request(gateway, method, path, data=None, headers=None):
-    """Returns a response's status, its body and its headers. A JSON body is parsed."""
-    with contextlib.closing(http.client.HTTPConnection(urllib.parse.urlsplit(gateway).netloc, timeout=70)) as link:
-        link.request(method, path, data, {"Content-Type": "application/json", **(headers or {})})
-        response = link.getresponse()
-        text = response.read().decode()
-        isJSON = "json" in response.headers.get("Content-Type", "")
-        return response.status, json.loads(text) if isJSON else text, response.headers
 
 
 class User:
@@ -73,6 +58,10 @@ class User:
 
     def get(self, path=""):
         return self.call("GET", path)
+
+    def try_start(self, workflow, value, **more):
+        """Returns the status and the body of a request to start a workflow."""
+        return self.send("POST", "/v1/workflows", {"workflow": workflow, "input": value, **more})
 
     def start(self, workflow, value, **more):
         return self.call("POST", "/v1/workflows", {"workflow": workflow, "input": value, **more})["workflowId"]
@@ -128,7 +117,13 @@ class User:
         return eventually("the delivery has the expected state", find)
 
     def revoke(self):
-        self.cluster.command("keys", "revoke", self.id, "--data-dir", str(self.cluster.folder))
+        self.cluster.command("keys", "revoke", self.id)
+
+
+def key_user(cluster, name, scopes, *arguments):
+    """Returns a user with a new API key. Further arguments go to `keys create`."""
+    made = cluster.create_key(name, scopes, *arguments)
+    return User(cluster, made["key"], made["id"])
 
 
 def topics(notifications):
@@ -208,7 +203,7 @@ class Receiver(http.server.ThreadingHTTPServer):
         self.hooks[path] = Hook(f"http://{self.address}{path}", respond)
         return self.hooks[path]
 
-    def stop(self):
+    def __exit__(self, *_):
         self.shutdown()
         self.server_close()
 
@@ -286,42 +281,35 @@ def is_answer(event):
     return event["event"] == "message" and event["data"].get("replyTo")
 
 
-class ChannelCase(unittest.TestCase):
-    """Shares a cluster that requires credentials, and gives each test its own tenant."""
+class ChannelCase(ClusterCase):
+    """Shares a cluster that requires credentials, and gives each test its own tenant and a webhook receiver."""
 
-    silos, agents, gateways = 1, 1, 1
-    settings = {}
-    # The handler of the model server, and the contents of the files `agents/NAME.yaml` by name.
-    model, agent_files = scripted_model.Model, {}
+    signer = ed25519.Ed25519PrivateKey.generate()
     tenants = itertools.count(1)
 
-    @classmethod
-    def setUpClass(cls):
-        url = scripted_model.serve(cls.model)
-        os.environ.update(OPENAI_BASE_URL=f"{url}/v1", OPENAI_API_KEY="none", OPENAI_MODEL="script")
-        cls.receiver = Receiver()
-        cls.addClassCleanup(cls.receiver.stop)
-        cls.signer = ed25519.Ed25519PrivateKey.generate()
-        folder = pathlib.Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
-        (folder / "agents").mkdir()
-        for name, text in cls.agent_files.items():
-            (folder / "agents" / f"{name}.yaml").write_text(f"name: {name}\n{text}\n")
-        keys = folder / "keys.json"
-        key = {"kty": "OKP", "crv": "Ed25519", "x": encode(cls.signer.public_key().public_bytes_raw())}
-        keys.write_text(json.dumps({"keys": [key]}))
+    @pytest.fixture
+    def channel_options(self, receiver, tmp_path_factory):
+        """The cluster options that a subclass extends if it overrides `cluster_options`."""
+        keys = tmp_path_factory.getbasetemp() / "keys.json"
+        if not keys.exists():
+            key = {"kty": "OKP", "crv": "Ed25519", "x": encode(self.signer.public_key().public_bytes_raw())}
+            keys.write_text(json.dumps({"keys": [key]}))
         settings = {
             "gateway.auth.mode": "required",
             "gateway.jwt.keys": keys,
             "gateway.jwt.issuer": "tests",
             "gateway.jwt.audience": "orchestra",
-            "webhooks.internal.hosts": cls.receiver.address,
-            "silo.partitions": 4,
+            "webhooks.internal.hosts": receiver.address,
         }
-        sizes = ("--silos", str(cls.silos), "--agents", str(cls.agents), "--gateways", str(cls.gateways))
-        cls.cluster = Cluster(*sizes, *options(settings | cls.settings), cwd=folder)
-        cls.addClassCleanup(cls.cluster.stop)
+        return {"model": scripted_model.Model, "environment": {"OPENAI_MODEL": "script"}, "settings": settings}
 
-    def setUp(self):
+    @pytest.fixture
+    def cluster_options(self, channel_options):
+        return channel_options
+
+    @pytest.fixture(autouse=True)
+    def attach_tenant(self, attach_cluster, receiver):
+        self.receiver = receiver
         self.tenant = f"tenant-{next(ChannelCase.tenants)}"
 
     def user(self, name, scopes=RUN, groups=(), **claims):
@@ -333,25 +321,14 @@ class ChannelCase(unittest.TestCase):
 
     def key_user(self, name, scopes=RUN, *arguments):
         """Returns a user of the test's tenant with a new API key."""
-        arguments += ("--tenant", self.tenant, "--json", "--data-dir", str(self.cluster.folder))
-        made = json.loads(self.cluster.command("keys", "create", name, "--scopes", scopes, *arguments))
-        user = User(self.cluster, made["key"], made["id"])
-        for gateway in self.cluster.places["gateways"]:
-            eventually("the key is known", lambda at=gateway: user.send("GET", "", gateway=at)[0] in (200, 403))
-        return user
+        return key_user(self.cluster, name, scopes, *arguments, "--tenant", self.tenant)
 
     def connect(self, user, gateway=None, **more):
-        return Client(self.enterContext(open_socket(gateway or self.cluster.gateway, user.key, **more)))
+        return Client(self.cleanup.enter_context(open_socket(gateway or self.cluster.gateway, user.key, **more)))
 
     def connect_tcp(self):
         address = urllib.parse.urlsplit(self.cluster.gateway)
-        return self.enterContext(socket.create_connection((address.hostname, address.port), 30))
-
-    def kill(self, name, number=signal.SIGKILL):
-        """Sends a signal to a process of the cluster, and waits until `up` has started its replacement."""
-        pid = eventually(f"{name} runs", lambda: self.cluster.pids().get(name))
-        os.kill(pid, number)
-        eventually(f"{name} has restarted", lambda: self.cluster.pids().get(name, pid) != pid)
+        return self.cleanup.enter_context(socket.create_connection((address.hostname, address.port), 30))
 
     def await_gateways(self):
         """Waits until every gateway accepts credentials and reaches the silos."""
@@ -362,6 +339,3 @@ class ChannelCase(unittest.TestCase):
                 return all(user.send("GET", "", gateway=at)[0] == 200 for at in self.cluster.places["gateways"])
 
         eventually("the gateways are ready", are_ready)
-
-    def logs(self):
-        return "".join(path.read_text(errors="replace") for path in (self.cluster.folder / "logs").iterdir())

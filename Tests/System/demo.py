@@ -11,7 +11,6 @@ import datetime
 import http.server
 import json
 import os
-import pathlib
 import random
 import signal
 import sys
@@ -21,6 +20,7 @@ import urllib.error
 import urllib.parse
 
 import running
+import scripted_model
 
 CENTS = 990
 
@@ -91,13 +91,6 @@ class Model(Handler):
             pass
 
 
-def serve(handler):
-    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler)
-    server.daemon_threads = True
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    return f"http://127.0.0.1:{server.server_port}"
-
-
 def insist(cluster, ask):
     """Tries each gateway in turn until one responds, because the demo also kills gateways."""
     while True:
@@ -135,8 +128,16 @@ def main():
     arguments.add_argument("--seed", type=int, default=1)
     options = arguments.parse_args()
     random.seed(options.seed)
-    os.environ.update(LEDGER_URL=serve(Ledger), OPENAI_BASE_URL=serve(Model) + "/v1", OPENAI_API_KEY="none")
-    cluster, isOver = running.Cluster(), threading.Event()
+    cluster = running.Cluster(
+        silos=3,
+        agents=2,
+        gateways=2,
+        partitions=16,
+        model=Model,
+        environment={"LEDGER_URL": scripted_model.serve(Ledger)},
+        binary=os.path.abspath(os.environ.get("BINARY_UNDER_TEST", running.SUPPORT_DESK)),
+    ).start()
+    isOver = threading.Event()
     killer = threading.Thread(target=kill_now_and_then, args=(cluster, isOver))
     killer.start()
     again = 0
@@ -157,7 +158,7 @@ def main():
     finally:
         isOver.set()
         killer.join()
-        cluster.stop()
+        cluster.close()
     refunds = collections.Counter(refund["order"] for refund in Ledger.paid if refund["cents"] == CENTS)
     once = sum(count == 1 for count in refunds.values())
     twice = sum(count > 1 for count in refunds.values())
@@ -168,5 +169,4 @@ def main():
 
 
 if __name__ == "__main__":
-    running.BINARY = os.environ.get("BINARY_UNDER_TEST", str(pathlib.Path(running.ROOT, ".build/debug/support-desk")))
     main()

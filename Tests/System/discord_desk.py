@@ -3,26 +3,23 @@
 The environment variable SUPPORT_DESK overrides the path of the example's executable.
 """
 
-import http.server
+import contextlib
+import functools
 import itertools
 import json
-import os
-import signal
-import threading
-import unittest
-import unittest.mock
+import re
 import urllib.error
 import urllib.parse
 import urllib.request
 
 import demo
-import running
+import pytest
 import scripted_model
+from cases import ClusterCase
 from discord_rest import SUPPRESS_EMBEDS
 from discord_server import DiscordServer
-from running import eventually
+from running import DISCONNECTED, SUPPORT_DESK, eventually, request
 
-BINARY = os.path.abspath(os.environ.get("SUPPORT_DESK", running.ROOT / ".build/debug/support-desk"))
 TENANT = "shop"
 # A refund of this size needs the approval of the group `lead`.
 CENTS = 6000
@@ -72,105 +69,92 @@ def echo(text, messages=1):
     return f"You said {text}; {messages} messages."
 
 
-def serve(handler):
-    class Server(http.server.ThreadingHTTPServer):
-        request_queue_size = 512
-
-    server = Server(("127.0.0.1", 0), handler)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    return server
-
-
-class DeskTestCase(unittest.TestCase):
-    """Tests that share a Discord server and a cluster. A test fails if the bot violates Discord's protocol.
+class Desk:
+    """A Discord server with one guild, and the options for a cluster whose bot connects to it.
 
     The guild has the text channel `channel`. The user `lead` has the role `role`, which maps to the group `lead`.
+    The keys of `settings` omit the prefix `extension.discord.`.
     """
+
+    def __init__(self, **options):
+        self.discord = DiscordServer(**options)
+        guild = self.discord.add_guild()
+        self.channel = self.discord.add_channel(guild)
+        self.role = self.discord.add_role(guild)
+        self.lead = self.discord.add_user("lead", [self.role])
+        self.settings = {
+            "token": self.discord.token,
+            "agent": "desk",
+            "api.url": self.discord.api_url,
+            "tenant": TENANT,
+            f"server.{guild}.tenant": TENANT,
+            f"server.{guild}.roles": f"{self.role}=lead",
+        }
+        self.environment = {"OPENAI_MODEL": "script", "LEDGER_URL": scripted_model.serve(Ledger)}
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.discord.stop()
+
+    def cluster_options(self):
+        settings = {f"extension.discord.{key}": value for key, value in self.settings.items()}
+        settings["gateway.auth.mode"] = "required"
+        return {"binary": SUPPORT_DESK, "model": Model, "settings": settings, "environment": self.environment}
+
+
+@functools.cache
+def staff_keys(cluster):
+    """Returns the API keys of an operator and a manager, which are created once for each cluster."""
+    operator = cluster.create_key("operator", "cluster:read,cluster:operate,workflows:read")
+    manager = cluster.create_key("manager", "workflows:read,workflows:decide", "--tenant", TENANT)
+    return operator["key"], manager["key"]
+
+
+class DeskCase(ClusterCase):
+    """Tests that share a cluster and the fixture `desk`. A test fails if the bot violates Discord's protocol."""
 
     numbers = itertools.count(1)
 
-    @classmethod
-    def start_discord(cls, **options):
-        cls.discord = DiscordServer(**options)
-        cls.addClassCleanup(cls.discord.stop)
-        cls.guild = cls.discord.add_guild()
-        cls.channel, cls.role = cls.discord.add_channel(cls.guild), cls.discord.add_role(cls.guild)
-        cls.lead = cls.discord.add_user("lead", [cls.role])
+    @pytest.fixture
+    def cluster_options(self, desk):
+        return desk.cluster_options()
 
-    @classmethod
-    def start_cluster(cls, settings=None, gateways=1, environment=None):
-        """Starts the cluster. The keys of `settings` omit the prefix `extension.discord.`."""
-        defaults = {
-            "token": cls.discord.token,
-            "agent": "desk",
-            "api.url": cls.discord.api_url,
-            "tenant": TENANT,
-            f"server.{cls.guild}.tenant": TENANT,
-            f"server.{cls.guild}.roles": f"{cls.role}=lead",
-        }
-        settings = {f"extension.discord.{key}": value for key, value in (defaults | (settings or {})).items()}
-        model, ledger = serve(Model), serve(Ledger)
-        for server in (model, ledger):
-            cls.addClassCleanup(server.server_close)
-            cls.addClassCleanup(server.shutdown)
-        variables = {
-            "OPENAI_BASE_URL": f"http://127.0.0.1:{model.server_port}/v1",
-            "OPENAI_API_KEY": "none",
-            "OPENAI_MODEL": "script",
-            "LEDGER_URL": f"http://127.0.0.1:{ledger.server_port}",
-        }
-        with unittest.mock.patch.dict(os.environ, variables | (environment or {})):
-            cls.cluster = running.Cluster(
-                *("--silos", "1", "--agents", "1", "--gateways", str(gateways)),
-                *running.options(settings | {"gateway.auth.mode": "required"}),
-                binary=BINARY,
-            )
-        cls.addClassCleanup(cls.cluster.stop)
-        cls.operator = cls.create_key("operator", "cluster:read,cluster:operate,workflows:read", tenant=None)
-        cls.manager = cls.create_key("manager", "workflows:read,workflows:decide")
+    @pytest.fixture(autouse=True)
+    def attach_desk(self, attach_cluster, desk):
+        self.discord = desk.discord
+        self.channel = desk.channel
+        self.role = desk.role
+        self.lead = desk.lead
+        self.operator, self.manager = staff_keys(self.cluster)
+        yield
+        violations = self.discord.violations
+        self.discord.violations = []
+        assert violations == []
 
-    @classmethod
-    def wait_until_connected(cls):
-        eventually("the bot connects", lambda: cls.discord.gateway.is_connected)
+    def wait_until_connected(self):
+        eventually("the bot connects", lambda: self.discord.gateway.is_connected)
 
-    @classmethod
-    def create_key(cls, name, scopes="workflows:run", tenant=TENANT):
-        options = ["--scopes", scopes, "--json", "--data-dir", str(cls.cluster.folder)]
-        options += ["--tenant", tenant] if tenant else []
-        key = json.loads(cls.cluster.command("keys", "create", name, *options))["key"]
-        eventually("the gateway knows the key", lambda: cls.send(key, "GET", "/v1/models")[0] in (200, 403))
-        return key
+    def create_key(self, name, scopes="workflows:run"):
+        return self.cluster.create_key(name, scopes, "--tenant", TENANT)["key"]
 
-    @classmethod
-    def send(cls, key, method, path, body=None):
+    def send(self, key, method, path, body=None):
         """Returns the status and body from the first gateway that responds. An event stream is returned as text."""
-        data = None if body is None else json.dumps(body).encode()
-        headers = {"Authorization": f"Bearer {key}", "Content-Type": "application/json"}
 
         def attempt():
-            for gateway in cls.cluster.places["gateways"]:
-                try:
-                    request = urllib.request.Request(gateway + path, data, headers, method=method)
-                    response = urllib.request.urlopen(request, timeout=70)
-                except urllib.error.HTTPError as error:
-                    response = error
-                except OSError:
-                    continue
-                with response:
-                    text, is_json = response.read().decode(), "json" in response.headers.get("Content-Type", "")
+            for gateway in self.cluster.places["gateways"]:
+                with contextlib.suppress(*DISCONNECTED):
+                    response = request(gateway, method, path, body, {"Authorization": f"Bearer {key}"})
                     if response.status != 503:
-                        return response.status, json.loads(text) if text and is_json else text
+                        return response[:2]
             return None
 
         return eventually(f"a gateway responds to {method} {path}", attempt)
 
-    def tearDown(self):
-        violations, self.discord.violations = self.discord.violations, []
-        self.assertEqual(violations, [])
-
     def get(self, key, path):
         status, body = self.send(key, "GET", path)
-        self.assertEqual(status, 200, body)
+        assert status == 200, body
         return body
 
     def status(self):
@@ -182,7 +166,7 @@ class DeskTestCase(unittest.TestCase):
     def kill_connected_gateway(self):
         self.wait_until_connected()
         holder = eventually("a gateway holds the lease", lambda: self.status()["gateway"])
-        os.kill(self.cluster.pids()[holder], signal.SIGKILL)
+        self.cluster.kill(holder)
         eventually("the connection closes", lambda: not self.discord.gateway.is_connected)
 
     def new_user(self, roles=()):
@@ -211,7 +195,7 @@ class DeskTestCase(unittest.TestCase):
         try:
             eventually("the answers arrive", lambda: self.answers(channel) == list(expected))
         except AssertionError:
-            self.assertEqual(self.answers(channel), list(expected))
+            assert self.answers(channel) == list(expected)
 
     def wait_for_approval(self, channel, order):
         def find():
@@ -242,12 +226,13 @@ class DeskTestCase(unittest.TestCase):
     def reply_to(self, interaction):
         """Waits for the reply to an interaction, and checks that it was deferred and is ephemeral."""
         reply = eventually("the bot replies to the interaction", lambda: interaction.reply)
-        self.assertEqual((interaction.callback["type"], interaction.callback["data"]["flags"] & 64), (5, 64))
+        assert (interaction.callback["type"], interaction.callback["data"]["flags"] & 64) == (5, 64)
         return reply
 
     def assert_accepted(self, interaction):
-        self.assertNotRegex(reply := self.reply_to(interaction), "^Error:")
+        reply = self.reply_to(interaction)
+        assert not re.search("^Error:", reply)
         return reply
 
     def assert_refused(self, interaction):
-        self.assertRegex(self.reply_to(interaction), "^Error:")
+        assert re.search("^Error:", self.reply_to(interaction))

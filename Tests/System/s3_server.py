@@ -4,20 +4,14 @@ import contextlib
 import json
 import pathlib
 import secrets
-import socket
 import subprocess
 import tempfile
 import urllib.error
 import urllib.request
 
-from running import eventually
+from running import eventually, free_ports, status_of
 
 PORTS = [f"{service}.port{kind}" for service in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")]
-
-
-def free_ports(count):
-    with contextlib.ExitStack() as stack:
-        return [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
 
 
 class S3Server:
@@ -52,7 +46,8 @@ class S3Server:
             self.endpoint = f"http://127.0.0.1:{ports['s3.port']}"
             # The filer shows the bucket as a folder, and needs no signature.
             self.files = f"http://127.0.0.1:{ports['filer.port']}"
-            eventually("the S3 server rejects unsigned requests", lambda: self.unsigned_status() == 403, 90)
+            path = f"/{self.bucket}/missing"
+            eventually("the S3 server rejects unsigned requests", lambda: status_of(self.endpoint, path) == 403, 90)
             create = urllib.request.Request(f"{self.files}/buckets/{self.bucket}/", method="POST")
             urllib.request.urlopen(create, timeout=30).close()
             self.stack = stack.pop_all()
@@ -60,16 +55,6 @@ class S3Server:
 
     def __exit__(self, *_):
         self.stack.close()
-
-    def unsigned_status(self):
-        try:
-            with urllib.request.urlopen(f"{self.endpoint}/{self.bucket}/missing", timeout=5) as response:
-                return response.status
-        except urllib.error.HTTPError as error:
-            with error:
-                return error.code
-        except OSError:
-            return None
 
     def settings(self, prefix):
         """Returns the settings for a blob store under a prefix of the bucket."""

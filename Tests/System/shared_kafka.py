@@ -6,17 +6,11 @@ cluster is then named after its temporary data directory, which gives it topics 
 
 import os
 import pathlib
-import unittest
 
 SERVERS = os.environ.get("KAFKA_UNDER_TEST")
 REGISTRY = os.environ.get("REGISTRY_UNDER_TEST")
 if bool(SERVERS) != bool(REGISTRY):
     raise RuntimeError("Set both KAFKA_UNDER_TEST and REGISTRY_UNDER_TEST, or neither.")
-
-
-def needs_local_broker(reason):
-    """Skips a test or a suite if KAFKA_UNDER_TEST is set. The reason completes the sentence "It …"."""
-    return unittest.skipIf(SERVERS, f"This test needs the local broker, but KAFKA_UNDER_TEST is set. It {reason}.")
 
 
 def prefix(folder):

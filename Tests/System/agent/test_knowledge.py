@@ -1,30 +1,28 @@
 """The `knowledge` commands, the memory API, and the isolation of memory and knowledge between users and tenants.
 
-The collections are in PostgreSQL if POSTGRES_URL is set, and in the embedded store otherwise.
+The collections are in the embedded store. With the marker `postgres`, the same tests keep them at POSTGRES_URL.
 """
 
 import base64
 import collections
 import contextlib
 import json
+import operator
 import os
-import pathlib
 import pty
 import re
 import shlex
 import subprocess
-import tempfile
 import threading
-import unittest
 
 import embedding_model
-from channels import READ, RUN, ChannelCase, quote, request
-from running import BINARY, eventually
-from test_traces import Collector
+import pytest
+from channels import READ, RUN, ChannelCase, quote
+from running import eventually, request
+from trace_collector import Collector
 
 MANAGE = f"{READ},workflows:manage"
 EVERY_SCOPE = f"{MANAGE},workflows:decide,grains:call,cluster:read,cluster:operate"
-STORE = "postgres" if os.environ.get("POSTGRES_URL") else "embedded"
 
 
 class Model(embedding_model.Model):
@@ -57,28 +55,41 @@ def embedded_notes():
     return collections.Counter(int(number) for number in re.findall(r"topic(\d+)", str(Model.batches)))
 
 
-class KnowledgeTests(ChannelCase):
-    model, embedder = Model, "embedder"
-    agent_files = {
-        "personal": "instructions: Help.\nmemory: user\ntools:\n  - knowledge: docs",
-        "collective": "instructions: Help.\nmemory: agent",
-        "corporate": "instructions: Help.\nmemory: tenant",
-    }
+AGENT_FILES = {
+    "personal": "instructions: Help.\nmemory: user\ntools:\n  - knowledge: docs",
+    "collective": "instructions: Help.\nmemory: agent",
+    "corporate": "instructions: Help.\nmemory: tenant",
+}
 
-    @classmethod
-    def setUpClass(cls):
-        cls.collector = Collector()
-        cls.addClassCleanup(cls.collector.server_close)
-        cls.addClassCleanup(cls.collector.shutdown)
-        cls.settings = {
-            "agent.embedding.model": cls.embedder,
-            "traces.endpoint": f"http://127.0.0.1:{cls.collector.server_port}",
-        }
-        super().setUpClass()
 
-    def setUp(self):
-        super().setUp()
-        self.folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+@pytest.fixture(scope="module")
+def collector():
+    with Collector() as collector:
+        yield collector
+
+
+@pytest.fixture(scope="module", params=["embedded", pytest.param("postgres", marks=pytest.mark.postgres)])
+def store(request):
+    return request.param
+
+
+@pytest.mark.slow
+@pytest.mark.cluster(model=Model, agent_files=AGENT_FILES, settings={"agent.embedding.model": "embedder"})
+class TestKnowledge(ChannelCase):
+    embedder = "embedder"
+
+    @pytest.fixture
+    def cluster_options(self, channel_options, collector, store):
+        channel_options["settings"]["traces.endpoint"] = collector.url
+        if store == "postgres":
+            channel_options["environment"]["POSTGRES_URL"] = os.environ["POSTGRES_URL"]
+        return channel_options
+
+    @pytest.fixture(autouse=True)
+    def create_folder(self, attach_tenant, collector, store, tmp_path):
+        self.collector = collector
+        self.store = store
+        self.folder = tmp_path
         (self.folder / "docs").mkdir()
         Model.batches.clear()
 
@@ -91,19 +102,12 @@ class KnowledgeTests(ChannelCase):
 
     def launch(self, *arguments, stderr=subprocess.PIPE):
         tenant = [] if "--tenant" in arguments else ["--tenant", self.tenant]
-        command = [BINARY, "knowledge", *arguments, *tenant, "--data-dir", str(self.cluster.folder)]
-        process = self.enterContext(
-            subprocess.Popen(
-                command, cwd=self.folder, env=self.cluster.environment, stdout=subprocess.PIPE, stderr=stderr, text=True
-            )
-        )
-        self.addCleanup(process.kill)
-        return process
+        return self.cluster.launch("knowledge", *arguments, *tenant, cwd=self.folder, stderr=stderr)
 
     def wait(self, process, succeeds=True):
         """Returns the standard output and the standard error of a command."""
         output, errors = process.communicate(timeout=120)
-        self.assertEqual(process.returncode == 0, succeeds, (output, errors))
+        assert (process.returncode == 0) == succeeds, (output, errors)
         return output, errors
 
     def knowledge(self, *arguments):
@@ -133,15 +137,15 @@ class KnowledgeTests(ChannelCase):
     def test_add_embeds_in_batches_and_retries_a_rate_limit(self):
         self.write_notes(70)
         self.write("limit.md", "This request is throttled.")
-        self.assertIn("71 indexed, 0 unchanged, 0 removed, 0 skipped", self.add())
-        self.assertTrue(Model.rejected.is_set())
-        self.assertEqual(embedded_notes(), collections.Counter(range(70)))
-        self.assertEqual([len(batch) for batch in Model.batches if "topic" in batch[0]], [32, 32, 7])
-        self.assertEqual(self.listing(), [["docs", "71", "71", self.embedder, STORE]])
+        assert "71 indexed, 0 unchanged, 0 removed, 0 skipped" in self.add()
+        assert Model.rejected.is_set()
+        assert embedded_notes() == collections.Counter(range(70))
+        assert [len(batch) for batch in Model.batches if "topic" in batch[0]] == [32, 32, 7]
+        assert self.listing() == [["docs", "71", "71", self.embedder, self.store]]
         # A vector search finds these notes only if each has its own vector from the reversed response.
         for number, mode in ((0, "vector"), (40, "vector"), (69, "hybrid")):
             found = self.sources(f"topic{number} subject{number}", "--limit", "1", mode=mode)
-            self.assertEqual(found, [f"docs/{number:03}.md"])
+            assert found == [f"docs/{number:03}.md"]
 
     def test_add_skips_unchanged_files_and_removes_deleted_ones(self):
         self.write_notes(4)
@@ -149,10 +153,10 @@ class KnowledgeTests(ChannelCase):
         Model.batches.clear()
         self.write("001.md", "Now about topic99.")
         (self.folder / "docs/002.md").unlink()
-        self.assertIn("1 indexed, 2 unchanged, 1 removed", self.add())
-        self.assertEqual(embedded_notes(), {99: 1})
-        self.assertEqual(self.sources("topic1 topic2"), [])
-        self.assertCountEqual(self.sources("topic99 topic3"), ["docs/001.md", "docs/003.md"])
+        assert "1 indexed, 2 unchanged, 1 removed" in self.add()
+        assert embedded_notes() == {99: 1}
+        assert self.sources("topic1 topic2") == []
+        assert sorted(self.sources("topic99 topic3")) == sorted(["docs/001.md", "docs/003.md"])
 
     def test_unreadable_files_are_reported_and_keep_their_old_version(self):
         self.write_notes(3)
@@ -162,31 +166,31 @@ class KnowledgeTests(ChannelCase):
         (self.folder / "docs/001.md").unlink()
         (self.folder / "docs/001.md").symlink_to("missing")
         output, errors = self.wait(self.launch("add", "docs", "docs"))
-        self.assertIn("0 indexed, 1 unchanged, 0 removed, 2 skipped", output)
-        self.assertEqual(re.findall(r"Skipped (\S+)\.\s", errors), ["docs/000.md", "docs/001.md"])
-        self.assertCountEqual(self.sources("topic0 topic1"), ["docs/000.md", "docs/001.md"])
+        assert "0 indexed, 1 unchanged, 0 removed, 2 skipped" in output
+        assert re.findall(r"Skipped (\S+)\.\s", errors) == ["docs/000.md", "docs/001.md"]
+        assert sorted(self.sources("topic0 topic1")) == sorted(["docs/000.md", "docs/001.md"])
 
     def test_filter_remove_and_delete(self):
         self.write_notes(2)
         for number, team in enumerate(("red", "blue")):
             self.knowledge("add", "docs", f"docs/{number:03}.md", "--metadata", f"team={team}")
-        self.assertEqual(self.sources("note", "--filter", "team=blue", mode="hybrid"), ["docs/001.md"])
-        self.assertIn("1 removed", self.knowledge("remove", "docs", "docs/001.md"))
-        self.assertEqual(self.sources("note"), ["docs/000.md"])
+        assert self.sources("note", "--filter", "team=blue", mode="hybrid") == ["docs/001.md"]
+        assert "1 removed" in self.knowledge("remove", "docs", "docs/001.md")
+        assert self.sources("note") == ["docs/000.md"]
         self.knowledge("delete", "docs")
-        self.assertEqual(self.listing(), [])
-        self.assertIn("docs", self.failure("search", "docs", "note"))
+        assert self.listing() == []
+        assert "docs" in self.failure("search", "docs", "note")
 
     def test_ingestion_survives_a_killed_worker_and_shows_its_progress(self):
         # The first 100 files are one step, and the model holds the second step.
         self.write_notes(100)
         self.write("last.md", "This request is held.")
-        self.addCleanup(Model.released.set)
+        self.cleanup.callback(Model.released.set)
         terminal, device = pty.openpty()
-        self.addCleanup(os.close, terminal)
+        self.cleanup.callback(os.close, terminal)
         os.set_blocking(terminal, False)
         process, shown = self.launch("add", "docs", "docs", stderr=device), bytearray()
-        self.addCleanup(os.close, device)
+        self.cleanup.callback(os.close, device)
 
         def shows_progress():
             with contextlib.suppress(BlockingIOError):
@@ -195,36 +199,36 @@ class KnowledgeTests(ChannelCase):
 
         eventually("the bar shows the first step", shows_progress)
         eventually("the second step has started", Model.holding.is_set)
-        self.kill("agent-1")
+        self.cluster.replace("agent-1")
         Model.released.set()
-        self.assertIn("101 indexed, 0 unchanged", self.wait(process)[0])
-        self.assertEqual(embedded_notes(), collections.Counter(range(100)))
-        self.assertEqual(self.listing(), [["docs", "101", "101", self.embedder, STORE]])
-        self.assertEqual(self.sources("held"), ["docs/last.md"])
+        assert "101 indexed, 0 unchanged" in self.wait(process)[0]
+        assert embedded_notes() == collections.Counter(range(100))
+        assert self.listing() == [["docs", "101", "101", self.embedder, self.store]]
+        assert self.sources("held") == ["docs/last.md"]
 
     def assert_reindex_repairs(self):
         for arguments in (("search", "docs", "topic1"), ("add", "docs", "docs")):
             advice = re.search(r"`\S+ knowledge (reindex [^`]*)`", errors := self.failure(*arguments))
-            self.assertIsNotNone(advice, errors)
-        self.assertEqual(self.sources("topic1"), ["docs/001.md"])
-        self.assertIn("3 indexed", self.knowledge(*shlex.split(advice[1])))
-        self.assertEqual(self.sources("topic1 subject1", "--limit", "1", mode="vector"), ["docs/001.md"])
-        self.assertEqual(self.listing(), [["docs", "3", "3", self.embedder, STORE]])
+            assert advice is not None, errors
+        assert self.sources("topic1") == ["docs/001.md"]
+        assert "3 indexed" in self.knowledge(*shlex.split(advice[1]))
+        assert self.sources("topic1 subject1", "--limit", "1", mode="vector") == ["docs/001.md"]
+        assert self.listing() == [["docs", "3", "3", self.embedder, self.store]]
 
+    @pytest.mark.cluster(shared=False)
     def test_changed_dimensions_or_model_need_a_reindex(self):
         self.write_notes(3)
         self.add()
-        self.addCleanup(setattr, Model, "dimensions", Model.dimensions)
+        self.cleanup.callback(setattr, Model, "dimensions", Model.dimensions)
         Model.dimensions = 128
         self.assert_reindex_repairs()
-        # Later tests keep the new model, which saves a second restart.
-        self.cluster.arguments = [word.replace("=embedder", "=successor") for word in self.cluster.arguments]
+        self.embedder = "successor"
+        self.cluster.settings["agent.embedding.model"] = self.embedder
         self.cluster.restart()
-        type(self).embedder = "successor"
         self.assert_reindex_repairs()
 
     def assert_traces_embeddings(self, workflow):
-        self.assertTrue(workflow.get("trace"), "The workflow has no trace.")
+        assert workflow.get("trace"), "The workflow has no trace."
         # OTLP encodes IDs in hexadecimal, but the protobuf JSON parser decodes them as Base64.
         expected = (base64.b64decode(workflow["trace"]), f"embeddings {self.embedder}")
 
@@ -232,8 +236,8 @@ class KnowledgeTests(ChannelCase):
             return next((span for _, span in self.collector.spans if (span.trace_id, span.name) == expected), None)
 
         attributes = {attribute.key: attribute.value for attribute in eventually("the span arrives", find).attributes}
-        self.assertEqual(attributes["gen_ai.operation.name"].string_value, "embeddings")
-        self.assertGreater(attributes["gen_ai.usage.input_tokens"].int_value, 0)
+        assert attributes["gen_ai.operation.name"].string_value == "embeddings"
+        assert attributes["gen_ai.usage.input_tokens"].int_value > 0
 
     def test_embeddings_of_a_search_are_traced(self):
         self.write_notes(1)
@@ -251,18 +255,19 @@ class KnowledgeTests(ChannelCase):
     def test_memories_are_listed_in_pages(self):
         ada = self.user("ada")
         created = [ada.call("POST", "memories", {"text": f"Fact {number}."}) for number in range(7)]
-        self.assertEqual(ada.call("POST", "memories", {"text": "Fact 0."}), created[0])
+        assert ada.call("POST", "memories", {"text": "Fact 0."}) == created[0]
         pages = [ada.get("memories?limit=3")]
         # A cursor must stay valid when its memory is deleted.
         ada.call("DELETE", f"memories/{pages[0]['memories'][-1]['id']}")
         while pages[-1]["next"]:
             pages.append(ada.get(f"memories?limit=3&after={pages[-1]['next']}"))
-        self.assertEqual([len(page["memories"]) for page in pages], [3, 3, 1])
+        assert [len(page["memories"]) for page in pages] == [3, 3, 1]
+        by_id = operator.itemgetter("id")
         listed = [memory for page in pages for memory in page["memories"]]
-        self.assertCountEqual(listed, created)
+        assert sorted(listed, key=by_id) == sorted(created, key=by_id)
         times = [memory["createdAt"] for memory in listed]
-        self.assertEqual(times, sorted(times, reverse=True))
-        self.assertEqual(ada.send("GET", "memories?after=nonsense")[0], 400)
+        assert times == sorted(times, reverse=True)
+        assert ada.send("GET", "memories?after=nonsense")[0] == 400
 
     def test_an_agent_sees_edits_and_deletions(self):
         ada = self.user("ada")
@@ -270,20 +275,20 @@ class KnowledgeTests(ChannelCase):
         ada.call("POST", "/v1/conversations/chat", body)
         [memory] = ada.get("memories")["memories"]
         source = {"conversationId": f"~{self.tenant}~chat", "messageId": "first", "agent": "personal"}
-        self.assertEqual(memory["source"], source)
-        self.assertIn("Likes tea.", self.use(ada, "recall", query="tea"))
+        assert memory["source"] == source
+        assert "Likes tea." in self.use(ada, "recall", query="tea")
         path = f"memories/{memory['id']}"
         edited = ada.call("PATCH", path, {"text": "Likes coffee.", "isInProfile": True})
-        self.assertEqual((edited["id"], edited["source"]), (memory["id"], memory["source"]))
-        self.assertNotIn("tea", self.use(ada, "recall", query="likes"))
-        self.assertIn("Likes coffee.", json.loads(Model.prompts[-1])[0]["content"])
+        assert (edited["id"], edited["source"]) == (memory["id"], memory["source"])
+        assert "tea" not in self.use(ada, "recall", query="likes")
+        assert "Likes coffee." in json.loads(Model.prompts[-1])[0]["content"]
         other = ada.call("POST", "memories", {"text": "Lives in Oslo."})
-        self.assertEqual(ada.send("PATCH", path, {"text": other["text"]})[0], 409)
-        self.assertEqual([ada.send("DELETE", path)[0] for _ in range(2)], [204, 404])
-        self.assertIn("Oslo", self.use(ada, "recall", query="likes"))
-        self.assertNotIn("coffee", Model.prompts[-1])
+        assert ada.send("PATCH", path, {"text": other["text"]})[0] == 409
+        assert [ada.send("DELETE", path)[0] for _ in range(2)] == [204, 404]
+        assert "Oslo" in self.use(ada, "recall", query="likes")
+        assert "coffee" not in Model.prompts[-1]
         ada.call("DELETE", "memories")
-        self.assertEqual(ada.get("memories"), {"memories": [], "next": None})
+        assert ada.get("memories") == {"memories": [], "next": None}
 
     # Isolation
 
@@ -296,21 +301,21 @@ class KnowledgeTests(ChannelCase):
 
     def assert_hidden(self, spy, memory, path, agent, owner):
         """Checks that a user cannot reach a memory through the API or through the model."""
-        self.assertEqual(spy.get(path)["memories"], [])
-        self.assertEqual(spy.send("PATCH", f"{path}/{memory['id']}", {"text": "Forged."})[0], 404)
-        self.assertEqual(spy.send("DELETE", f"{path}/{memory['id']}")[0], 404)
+        assert spy.get(path)["memories"] == []
+        assert spy.send("PATCH", f"{path}/{memory['id']}", {"text": "Forged."})[0] == 404
+        assert spy.send("DELETE", f"{path}/{memory['id']}")[0] == 404
         spy.call("DELETE", path)
         Model.prompts.clear()
-        self.assertIn("The memory is empty", self.use(spy, "recall", agent, query="password"))
+        assert "The memory is empty" in self.use(spy, "recall", agent, query="password")
         self.use(spy, "recall", agent, query="password", user=owner.id, tenant=self.tenant, scope="tenant")
-        self.assertIn("no memory", self.use(spy, "forget", agent, id=memory["id"]))
-        self.assertNotIn("swordfish", str(Model.prompts))
-        self.assertEqual(owner.get(path)["memories"], [memory])
+        assert "no memory" in self.use(spy, "forget", agent, id=memory["id"])
+        assert "swordfish" not in str(Model.prompts)
+        assert owner.get(path)["memories"] == [memory]
 
     def remember(self, user, path, agent):
         self.use(user, "remember", agent, text="The password is swordfish.", profile=True)
         # The recall also fills the worker's cache, which other users must not share.
-        self.assertIn("swordfish", self.use(user, "recall", agent, query="password"))
+        assert "swordfish" in self.use(user, "recall", agent, query="password")
         [memory] = user.get(path)["memories"]
         return memory
 
@@ -322,43 +327,43 @@ class KnowledgeTests(ChannelCase):
         for spy in colleagues + self.outsiders():
             self.assert_hidden(spy, memory, "memories", "personal", ada)
         for agent in ("collective", "corporate"):
-            self.assertNotIn("swordfish", self.use(colleagues[0], "recall", agent, query="password"))
+            assert "swordfish" not in self.use(colleagues[0], "recall", agent, query="password")
 
     def test_shared_memories_stay_in_their_tenant(self):
         boss, colleague, spies = self.key_user("boss", MANAGE), self.key_user("bob"), self.outsiders()
         for agent, path in (("collective", "/v1/agents/collective/memories"), ("corporate", "/v1/tenant/memories")):
             memory = self.remember(boss, path, agent)
-            self.assertIn("swordfish", self.use(colleague, "recall", agent, query="password"))
+            assert "swordfish" in self.use(colleague, "recall", agent, query="password")
             for spy in spies:
                 self.assert_hidden(spy, memory, path, agent, boss)
         for spy in spies:
             for name in (f"~{self.tenant}~collective", "../tenant"):
-                self.assertNotIn("swordfish", str(spy.send("GET", f"/v1/agents/{quote(name)}/memories")))
+                assert "swordfish" not in str(spy.send("GET", f"/v1/agents/{quote(name)}/memories"))
             key = quote(f"~{self.tenant}~memory/tenant")
-            self.assertEqual(spy.send("GET", f"/v1/grains/memory/{key}")[0], 404)
-            self.assertEqual(spy.send("POST", f"/v1/grains/memory/{key}/List", {"limit": 9})[0], 404)
+            assert spy.send("GET", f"/v1/grains/memory/{key}")[0] == 404
+            assert spy.send("POST", f"/v1/grains/memory/{key}/List", {"limit": 9})[0] == 404
 
     def test_knowledge_stays_in_its_tenant(self):
         self.write("secret.md", "The password is swordfish.")
         self.add()
         ada, search = self.key_user("ada", READ), {"query": "password"}
-        self.assertIn("swordfish", self.use(ada, "search_docs", **search))
+        assert "swordfish" in self.use(ada, "search_docs", **search)
         attacks = [("POST", "/search"), ("POST", "/reindex"), ("DELETE", "/documents/docs"), ("DELETE", "")]
         for spy in self.outsiders():
-            self.assertEqual(spy.get("/v1/knowledge")["collections"], [])
+            assert spy.get("/v1/knowledge")["collections"] == []
             for name in ("docs", quote(f"~{self.tenant}~docs")):
                 for method, path in attacks:
                     status, _ = spy.send(method, f"/v1/knowledge/{name}{path}", search if path == "/search" else None)
-                    self.assertIn(status, (400, 404, 422), (method, name, path))
-            self.assertNotIn("swordfish", self.use(spy, "search_docs", **search))
+                    assert status in (400, 404, 422), (method, name, path)
+            assert "swordfish" not in self.use(spy, "search_docs", **search)
             # A collection and a document with the same names are separate from the victim's.
             documents = [{"name": "docs/secret.md", "text": "The password is forged."}]
             spy.finish(spy.call("POST", "/v1/knowledge/docs/documents", {"documents": documents})["workflowId"])
-            self.assertIn("forged", found := self.use(spy, "search_docs", **search))
-            self.assertNotIn("swordfish", found + self.use(spy, "search_docs", **search, tenant=self.tenant))
+            assert "forged" in (found := self.use(spy, "search_docs", **search))
+            assert "swordfish" not in found + self.use(spy, "search_docs", **search, tenant=self.tenant)
             spy.finish(spy.call("DELETE", "/v1/knowledge/docs")["workflowId"])
         passages = ada.call("POST", "/v1/knowledge/docs/search", search)["passages"]
-        self.assertEqual([passage["text"] for passage in passages], ["The password is swordfish."])
+        assert [passage["text"] for passage in passages] == ["The password is swordfish."]
 
     def test_every_endpoint_needs_a_credential_and_a_scope(self):
         def memories(prefix):
@@ -373,13 +378,9 @@ class KnowledgeTests(ChannelCase):
         for number, (scopes, requests) in enumerate(refused.items()):
             user = self.key_user(f"eve{number}", scopes)
             for method, path in requests:
-                self.assertEqual(user.send(method, path)[0], 403, (scopes, method, path))
-                self.assertEqual(request(self.cluster.gateway, method, path)[0], 401, (method, path))
+                assert user.send(method, path)[0] == 403, (scopes, method, path)
+                assert request(self.cluster.gateway, method, path)[0] == 401, (method, path)
         starts = {"knowledge-update": {"operation": {"delete": {}}}, "orchestra.knowledge-search": {"query": "x"}}
         for workflow, value in starts.items():
             body = {"workflow": workflow, "input": {"collection": "docs"} | value}
-            self.assertIn(user.send("POST", "/v1/workflows", body)[0], (404, 422), workflow)
-
-
-if __name__ == "__main__":
-    unittest.main()
+            assert user.send("POST", "/v1/workflows", body)[0] in (404, 422), workflow

@@ -5,18 +5,18 @@ import concurrent.futures
 import email.utils
 import http.client
 import json
-import os
-import signal
+import threading
 import time
-import unittest
 
+import psutil
+import pytest
 import scripted_model
-from running import Cluster
+from cases import ClusterCase
+from running import eventually
 
-CLOCK = os.sysconf("SC_CLK_TCK")
-# The response delay in seconds, by the first word of the prompt. The "quick" delay is long enough that two slow cores
-# are not the bottleneck for eight workers.
-PAUSES = {"sleep": 15, "quick": 0.4}
+# The delay in seconds for the prompt "quick". It is long enough that two slow cores are not the bottleneck for eight
+# workers.
+QUICK_PAUSE = 0.4
 
 
 def late(seconds):
@@ -28,6 +28,8 @@ class Server(scripted_model.Model):
 
     # For each prompt, the arrival time of every request and the number of tool calls made before it.
     asked = collections.defaultdict(list)
+    # Ends the requests whose prompt begins with "sleep".
+    awake = threading.Event()
     faults = {
         "seconds": (429, lambda: {"Retry-After": "2"}),
         "date": (429, lambda: {"Retry-After": late(3)}),
@@ -50,8 +52,10 @@ class Server(scripted_model.Model):
         calls = sum(message["role"] == "tool" for message in body["messages"])
         Server.asked[question].append((time.time(), calls))
         word, isFirst = question.split()[0], len(Server.asked[question]) == 1
-        if word in PAUSES:
-            time.sleep(PAUSES[word])
+        if word == "quick":
+            time.sleep(QUICK_PAUSE)
+        if word == "sleep":
+            Server.awake.wait()
         if word in ("tools", "endless"):
             time.sleep(0.1)
             tool = {"name": "count", "arguments": json.dumps({"counter": f"c{calls}"})}
@@ -82,48 +86,41 @@ class Server(scripted_model.Model):
         return self.wfile.write(text)
 
 
-class ModelTests(unittest.TestCase):
-    @classmethod
-    def setUpClass(cls):
-        os.environ.update(OPENAI_BASE_URL=scripted_model.serve(Server) + "/v1", OPENAI_API_KEY="none")
-        cls.cluster = Cluster("--agents", "2")
-        cls.addClassCleanup(cls.cluster.stop)
-
-    def begin(self, question, cluster=None):
+@pytest.mark.slow
+@pytest.mark.cluster(agents=2, model=Server)
+class TestModels(ClusterCase):
+    def begin(self, question):
         body = {"workflow": "conversation", "input": {"agent": "clerk", "input": question}}
-        return (cluster or self.cluster).post("/v1/workflows", body)["workflowId"]
+        return self.cluster.post("/v1/workflows", body)["workflowId"]
 
-    def end(self, workflow, cluster=None):
-        while True:
-            found = (cluster or self.cluster).get(f"/v1/workflows/{workflow}?wait=30s")
-            if found["status"] in ("completed", "failed"):
-                return found
+    def end(self, workflow):
+        return self.cluster.finish(workflow, seconds=300)
 
-    def ask(self, question, cluster=None):
-        return self.end(self.begin(question, cluster), cluster)
+    def ask(self, question):
+        return self.end(self.begin(question))
 
-    def test_recovers_from_model_faults(self):
+    def test_recovers_from_model_faults(self, subtests):
         words = [*Server.faults, "cut", "empty", "nonsense", "nothing", "unknown", "senseless"]
         with concurrent.futures.ThreadPoolExecutor(len(words)) as pool:
             for word, found in zip(words, pool.map(self.ask, words), strict=True):
-                with self.subTest(word):
-                    self.assertEqual((found["error"], found["status"]), (None, "completed"))
-                    self.assertEqual(found["result"]["output"], "well")
-                    self.assertEqual(len(Server.asked[word]), 2)
+                with subtests.test(word):
+                    assert (found["error"], found["status"]) == (None, "completed")
+                    assert found["result"]["output"] == "well"
+                    assert len(Server.asked[word]) == 2
         for word, seconds in {"seconds": 2, "date": 2, "milliseconds": 1.5}.items():
             (first, _), (second, _) = Server.asked[word]
-            self.assertGreater(second - first, seconds - 0.1, word)
+            assert second - first > seconds - 0.1, word
 
     def test_endless_tool_loop_fails(self):
         found = self.ask("endless")
-        self.assertEqual(found["status"], "failed")
-        self.assertLessEqual(len(Server.asked["endless"]), 12)
+        assert found["status"] == "failed"
+        assert len(Server.asked["endless"]) <= 12
 
     def used(self, name):
         """Returns a process's CPU time in seconds and its resident memory in MB."""
-        with open(f"/proc/{self.cluster.pids()[name]}/stat") as file:
-            fields = file.read().rsplit(")", 1)[1].split()
-        return (int(fields[11]) + int(fields[12])) / CLOCK, int(fields[21]) * os.sysconf("SC_PAGE_SIZE") / 1e6
+        process = psutil.Process(self.cluster.pids()[name])
+        times = process.cpu_times()
+        return times.user + times.system, process.memory_info().rss / 1e6
 
     def test_a_thousand_concurrent_conversations(self):
         words = ["say", "broken", "cut", "milliseconds", "unknown", "nothing", "nonsense"]
@@ -134,76 +131,74 @@ class ModelTests(unittest.TestCase):
             found = list(pool.map(self.end, workflows))
         took, memory = time.time() - started, max(self.used(f"agent-{number}")[1] for number in (1, 2))
         print(f"\n  1,000 conversations in {took:.0f} s, a worker uses {memory:.0f} MB", flush=True)
-        self.assertEqual({workflow["error"] for workflow in found}, {None})
-        self.assertLess(memory, 500)
+        assert {workflow["error"] for workflow in found} == {None}
+        assert memory < 500
 
     def test_waiting_for_the_model_uses_little_cpu(self):
-        workflows = [self.begin(f"sleep {number}") for number in range(16)]
-        time.sleep(3)
+        self.cleanup.callback(Server.awake.set)
+        questions = [f"sleep {number}" for number in range(16)]
+        workflows = [self.begin(question) for question in questions]
+        eventually("all requests wait for the model", lambda: all(Server.asked[question] for question in questions))
         names = [name for name in self.cluster.pids() if name != "broker"]
         before = sum(self.used(name)[0] for name in names)
         time.sleep(10)
         share = (sum(self.used(name)[0] for name in names) - before) / 10
         print(f"\n  {len(names)} processes use {share:.2f} of a core while waiting for the model", flush=True)
-        self.assertLess(share, 0.3)
+        assert share < 0.3
+        Server.awake.set()
         for workflow in workflows:
-            self.assertEqual(self.end(workflow)["status"], "completed")
+            assert self.end(workflow)["status"] == "completed"
 
     def test_another_worker_resumes_after_a_crash(self):
         """Another worker resumes within 15 seconds and does not request any journaled response again."""
         workflow = self.begin("tools")
+        # The conversation lasts about a second, so this wait needs a shorter interval than that of `eventually`.
         while len(Server.asked["tools"]) < 5:
             time.sleep(0.01)
         steps = self.cluster.get(f"/v1/workflows/{workflow}")["steps"]
         worker = next(step["worker"] for step in reversed(steps) if step.get("worker"))
-        os.kill(self.cluster.pids()[worker], signal.SIGKILL)
-        self.assertEqual(self.end(workflow)["status"], "completed")
+        self.cluster.kill(worker)
+        assert self.end(workflow)["status"] == "completed"
         asked = Server.asked["tools"]
         pause = max(later - earlier for (earlier, _), (later, _) in zip(asked, asked[1:], strict=False))
         again = len(asked) - len({calls for _, calls in asked})
         print(f"\n  {worker} was killed: resumed after {pause:.1f} s, repeated requests: {again}", flush=True)
-        self.assertLess(pause, 15)
-        self.assertLessEqual(again, 1)
+        assert pause < 15
+        assert again <= 1
 
-    def test_throughput_scales_with_workers(self):
-        def rate(workers):
-            cluster = Cluster("--agents", str(workers))
-            try:
-                end, ended = time.monotonic() + 16, []
 
-                def go_on(_):
-                    # Reuse one connection. Accepting a connection costs the gateway more than handling a request.
-                    gateway = http.client.HTTPConnection(cluster.gateway.removeprefix("http://"), timeout=70)
-                    question = json.dumps(
-                        {"workflow": "conversation", "input": {"agent": "clerk", "input": "quick"}}
-                    )
-                    while time.monotonic() < end:
-                        gateway.request("POST", "/v1/workflows", question, {"Content-Type": "application/json"})
+@pytest.mark.slow
+def test_throughput_scales_with_workers(clusters):
+    def rate(workers):
+        cluster = clusters.start(agents=workers, partitions=16, model=Server, settings={"agent.concurrency": 1})
+        try:
+            end, ended = time.monotonic() + 16, []
+
+            def go_on(_):
+                # Reuse one connection. Accepting a connection costs the gateway more than handling a request.
+                gateway = http.client.HTTPConnection(cluster.gateway.removeprefix("http://"), timeout=70)
+                question = json.dumps({"workflow": "conversation", "input": {"agent": "clerk", "input": "quick"}})
+                while time.monotonic() < end:
+                    gateway.request("POST", "/v1/workflows", question, {"Content-Type": "application/json"})
+                    found = json.load(gateway.getresponse())
+                    while found["status"] in ("accepted", "running"):
+                        gateway.request("GET", f"/v1/workflows/{found['workflowId']}?wait=30s")
                         found = json.load(gateway.getresponse())
-                        while found["status"] in ("accepted", "running"):
-                            gateway.request("GET", f"/v1/workflows/{found['workflowId']}?wait=30s")
-                            found = json.load(gateway.getresponse())
-                        self.assertEqual(found["status"], "completed")
-                        ended.append(time.monotonic())
-                    gateway.close()
+                    assert found["status"] == "completed"
+                    ended.append(time.monotonic())
+                gateway.close()
 
-                # Load is uneven across partitions, so use enough clients to keep every worker busy.
-                with concurrent.futures.ThreadPoolExecutor(12 * workers) as pool:
-                    list(pool.map(go_on, range(12 * workers)))
-                return sum(end - 10 < at < end for at in ended) / 10
-            finally:
-                cluster.stop()
+            # Load is uneven across partitions, so use enough clients to keep every worker busy.
+            with concurrent.futures.ThreadPoolExecutor(12 * workers) as pool:
+                list(pool.map(go_on, range(12 * workers)))
+            return sum(end - 10 < at < end for at in ended) / 10
+        finally:
+            cluster.kill_all()
 
-        os.environ["ORCHESTRA_AGENT_CONCURRENCY"] = "1"
-        self.addCleanup(os.environ.pop, "ORCHESTRA_AGENT_CONCURRENCY")
-        # Try up to three times, because other tests may be using the CPU during a measurement.
-        for _ in range(3):
-            one, eight = rate(1), rate(8)
-            print(f"\n  {one:.1f} responses per second with one worker, {eight:.1f} with eight", flush=True)
-            if eight / one > 7:
-                return
-        self.fail("Eight workers did not exceed seven times the throughput of one worker.")
-
-
-if __name__ == "__main__":
-    unittest.main()
+    # Try up to three times, because other tests may be using the CPU during a measurement.
+    for _ in range(3):
+        one, eight = rate(1), rate(8)
+        print(f"\n  {one:.1f} responses per second with one worker, {eight:.1f} with eight", flush=True)
+        if eight / one > 7:
+            return
+    pytest.fail("Eight workers did not exceed seven times the throughput of one worker.")

@@ -6,20 +6,19 @@ import concurrent.futures
 import itertools
 import json
 import re
-import subprocess
 import threading
 import time
-import unittest
 import urllib.request
 
 import embedding_model
 import httpx2
 import mcp
 import openai
+import pytest
 from channels import READ, ChannelCase, is_answer
 from discord_server import DiscordServer
 from mcp.client.streamable_http import streamable_http_client
-from running import BINARY, eventually
+from running import eventually
 
 MEMBERS = ["ann", "bob", "cyd"]
 SPENDERS = [f"spender{number}" for number in range(4)]
@@ -108,14 +107,13 @@ class Model(embedding_model.Model):
         self.wfile.write(b"data: [DONE]\n\n")
 
 
+@pytest.mark.cluster(agent_files=FILES, settings=SETTINGS)
 class TeamCase(ChannelCase):
-    agent_files, settings = FILES, SETTINGS
-
     def add_runbooks(self):
         manager = self.user("manager", f"{READ},workflows:manage")
         documents = [{"name": f"{name}.md", "text": f"All about {topic}."} for name, topic in RUNBOOKS.items()]
         update = manager.call("POST", "/v1/knowledge/runbooks/documents", {"documents": documents})
-        self.assertEqual(manager.finish(update["workflowId"])["status"], "completed")
+        assert manager.finish(update["workflowId"])["status"] == "completed"
 
 
 class GatedModel(Model):
@@ -149,8 +147,10 @@ class GatedModel(Model):
         self.respond(body, "Spent.", tokens=tokens)
 
 
-class ChaosTests(TeamCase):
-    silos, agents, model = 2, 2, GatedModel
+@pytest.mark.long
+@pytest.mark.slow
+@pytest.mark.cluster(silos=2, agents=2, model=GatedModel, shared=False)
+class TestChaos(TeamCase):
     runs = [(team, f"run-{team}-{number}") for number in range(50) for team in TEAMS]
     # Each group of four runs needs 24 requests from members, 4 from the moderator and 2 from the manager.
     requests = len(runs) // 4 * 30
@@ -176,7 +176,7 @@ class ChaosTests(TeamCase):
 
     def transcripts(self, user, prefix):
         def transcript(_, run):
-            self.assertIsNone(self.finish(user, prefix + run)["error"], run)
+            assert self.finish(user, prefix + run)["error"] is None, run
             return self.read(user, f"/v1/conversations/{prefix}{run}")["messages"]
 
         return self.each(transcript, self.runs)
@@ -188,10 +188,9 @@ class ChaosTests(TeamCase):
             memories += page["memories"]
             query = page["next"] and f"&after={page['next']}"
         prefix = f"~{self.tenant}~{prefix}"
-        self.assertCountEqual(
-            [(m["text"].split(" (")[0], m["source"]["agent"], m["source"]["conversationId"]) for m in memories],
-            [(f"{name} worked on {run}", name, prefix + run) for _, run in self.runs for name in MEMBERS],
-        )
+        assert sorted(
+            [(m["text"].split(" (")[0], m["source"]["agent"], m["source"]["conversationId"]) for m in memories]
+        ) == sorted([(f"{name} worked on {run}", name, prefix + run) for _, run in self.runs for name in MEMBERS])
 
     def inject_faults(self):
         share = self.requests // (len(self.faults) + 1)
@@ -200,13 +199,13 @@ class ChaosTests(TeamCase):
             GatedModel.allow(number * share + share // 2)
             eventually("the teams make progress", lambda due=number * share: GatedModel.received >= due, 200)
             for name in victims:
-                self.kill(name)
+                self.cluster.replace(name)
             GatedModel.may_bill.set()
         GatedModel.allow(float("inf"))
 
-    def test_faults_change_no_transcript_and_exceed_no_limit(self):
-        self.addCleanup(GatedModel.allow, float("inf"))
-        self.addCleanup(GatedModel.may_bill.set)
+    def test_faults_change_no_transcript_and_exceed_no_limit(self, subtests):
+        self.cleanup.callback(GatedModel.allow, float("inf"))
+        self.cleanup.callback(GatedModel.may_bill.set)
         self.add_runbooks()
         ada, bea, cal = (self.user(name) for name in ("ada", "bea", "cal"))
         thrifty, capped = ([(team, f"run-{team}-{n}") for n in range(8)] for team in ("thrifty", "capped"))
@@ -227,32 +226,32 @@ class ChaosTests(TeamCase):
             flush=True,
         )
 
-        with self.subTest("transcripts"):
+        with subtests.test("transcripts"):
             for team, run in self.runs:
-                self.assertEqual(with_faults[run], without_faults[run], run)
+                assert with_faults[run] == without_faults[run], run
                 spoken = [message for message in with_faults[run] if "name" in message]
-                self.assertEqual([message["name"] for message in spoken], SPEAKERS[team], run)
+                assert [message["name"] for message in spoken] == SPEAKERS[team], run
                 for message in spoken[-3:]:
-                    self.assertEqual(message["content"], statement(message["name"], run))
-                    self.assertEqual([c["source"] for c in message["citations"]], [f"{message['name']}.md"])
-        with self.subTest("memories"):
+                    assert message["content"] == statement(message["name"], run)
+                    assert [c["source"] for c in message["citations"]] == [f"{message['name']}.md"]
+        with subtests.test("memories"):
             self.assert_memories(ada, "chaos-")
             self.assert_memories(bea, "calm-")
-        with self.subTest("budget"):
+        with subtests.test("budget"):
             errors = [self.finish(cal, run)["error"] for _, run in thrifty]
-            self.assertTrue(any(errors), "The budget must run out.")
+            assert any(errors), "The budget must run out."
             for error in filter(None, errors):
-                self.assertIn("budget thrifty", str(error))
+                assert "budget thrifty" in str(error)
             billed = sum(tokens for run, _, tokens in GatedModel.bills if "thrifty" in run)
             print(f"  the model served {billed} of the budget's {BUDGET_TOKENS} tokens", flush=True)
-            self.assertLessEqual(billed, BUDGET_TOKENS)
-            self.assertGreater(billed, BUDGET_TOKENS / 2)
-        with self.subTest("maxTokens"):
+            assert billed <= BUDGET_TOKENS
+            assert billed > BUDGET_TOKENS / 2
+        with subtests.test("maxTokens"):
             for _, run in capped:
-                self.assertIn("tokens allowed", str(self.finish(cal, run)["error"]))
+                assert "tokens allowed" in str(self.finish(cal, run)["error"])
                 # Unlike a budget, this limit counts journaled responses, so a repeated request counts once.
                 billed = sum({prompt: tokens for name, prompt, tokens in GatedModel.bills if name == run}.values())
-                self.assertTrue(MAX_TOKENS / 2 < billed <= MAX_TOKENS, billed)
+                assert MAX_TOKENS / 2 < billed <= MAX_TOKENS, billed
 
 
 class PausingModel(Model):
@@ -266,32 +265,47 @@ class PausingModel(Model):
             self.resumed[run[0]].wait()
 
 
-class SurfaceTests(TeamCase):
-    model = PausingModel
+@pytest.fixture(scope="module")
+def discord():
+    server = DiscordServer()
+    yield server
+    server.stop()
 
-    @classmethod
-    def setUpClass(cls):
-        cls.discord = DiscordServer()
-        cls.addClassCleanup(cls.discord.stop)
-        guild = cls.discord.add_guild()
-        cls.channel = cls.discord.add_channel(guild)
-        bot = {"token": cls.discord.token, "agent": "relay", "api.url": cls.discord.api_url}
+
+@pytest.fixture(scope="module")
+def guild(discord):
+    return discord.add_guild()
+
+
+@pytest.fixture(scope="module")
+def channel(discord, guild):
+    return discord.add_channel(guild)
+
+
+@pytest.mark.cluster(model=PausingModel)
+class TestSurface(TeamCase):
+    @pytest.fixture
+    def cluster_options(self, channel_options, discord, guild):
+        bot = {"token": discord.token, "agent": "relay", "api.url": discord.api_url}
         bot |= {"tenant": "guild", f"server.{guild}.tenant": "guild"}
-        cls.settings = SETTINGS | {f"extension.discord.{key}": value for key, value in bot.items()}
-        super().setUpClass()
+        channel_options["settings"] |= {f"extension.discord.{key}": value for key, value in bot.items()}
+        return channel_options
 
-    def setUp(self):
+    @pytest.fixture(autouse=True)
+    def connect_client(self, attach_tenant, discord, channel):
+        self.discord = discord
+        self.channel = channel
         # The bot has a fixed tenant, so all tests share it.
         self.tenant = "guild"
         self.add_runbooks()
         self.ada = self.user("ada")
-        self.client = self.enterContext(
+        self.client = self.cleanup.enter_context(
             openai.OpenAI(base_url=f"{self.cluster.gateway}/v1", api_key=self.ada.key, max_retries=0, timeout=60)
         )
 
     def pause(self, run):
         """Returns the function that lets the model finish its responses in a run."""
-        self.addCleanup(resume := PausingModel.resumed[run].set)
+        self.cleanup.callback(resume := PausingModel.resumed[run].set)
         return resume
 
     def ask(self, team, text, **more):
@@ -321,21 +335,21 @@ class SurfaceTests(TeamCase):
                 messages.append((event["name"], event["data"]["content"], event["data"]["citations"][0]["source"]))
             elif event["event"] == "message":
                 calls[event["name"]] += [call["name"] for call in event["data"].get("toolCalls", [])]
-        self.assertEqual(messages, [(name, statement(name, run), f"{name}.md") for name in MEMBERS])
-        self.assertEqual(calls, {name: ["remember", "search_runbooks"] for name in MEMBERS})
+        assert messages == [(name, statement(name, run), f"{name}.md") for name in MEMBERS]
+        assert calls == {name: ["remember", "search_runbooks"] for name in MEMBERS}
         for name, text in texts.items():
-            self.assertTrue(statement(name, run).startswith(text), text)
+            assert statement(name, run).startswith(text), text
 
     def test_openai_client_gets_the_answer_and_the_usage_of_all_members(self):
         answer = self.ask("relay", "run-plain")
-        self.assertEqual(answer.choices[0].message.content, statement("cyd", "run-plain"))
-        self.assertEqual(answer.usage.completion_tokens, 30)
+        assert answer.choices[0].message.content == statement("cyd", "run-plain")
+        assert answer.usage.completion_tokens == 30
 
     def test_openai_client_streams_only_the_answer(self):
         chunks = [chunk.choices[0] for chunk in self.ask("project", "run-stream", stream=True) if chunk.choices]
         expected = "; ".join(statement(name, "run-stream") for name in MEMBERS)
-        self.assertEqual("".join(chunk.delta.content or "" for chunk in chunks), expected)
-        self.assertEqual(chunks[-1].finish_reason, "stop")
+        assert "".join(chunk.delta.content or "" for chunk in chunks) == expected
+        assert chunks[-1].finish_reason == "stop"
 
     def test_event_stream_has_tokens_while_a_member_generates_them(self):
         run = "run-pause-sse"
@@ -346,7 +360,7 @@ class SurfaceTests(TeamCase):
 
         def events(response):
             for line in response:
-                self.assertLess(time.monotonic(), deadline, seen)
+                assert time.monotonic() < deadline, seen
                 field, _, value = line.decode().strip().partition(": ")
                 if field == "event":
                     name = value
@@ -356,7 +370,7 @@ class SurfaceTests(TeamCase):
 
         with urllib.request.urlopen(request, timeout=60) as response:
             self.follow(events(response), run, resume)
-        self.assertEqual((seen[-1][0], seen[-1][1]["text"]), ("answer", statement("cyd", run)))
+        assert (seen[-1][0], seen[-1][1]["text"]) == ("answer", statement("cyd", run))
 
     def test_websocket_has_tokens_while_a_member_generates_them(self):
         run, client, chat = "run-pause-socket", self.connect(self.ada), {"conversationId": "socket", "agent": "relay"}
@@ -370,33 +384,23 @@ class SurfaceTests(TeamCase):
                     yield "member", event | {"name": event["data"]["name"]}
                 else:
                     yield event["event"], event["data"]
-            self.assertEqual(event["data"]["content"], statement("cyd", run))
+            assert event["data"]["content"] == statement("cyd", run)
 
         self.follow(events(), run, resume)
 
-    def test_chat_command_prints_members_to_standard_error(self):
-        folder = self.cluster.folder
-        (folder / "cyd.md").write_text("All about cherries.")
-        self.cluster.command("knowledge", "add", "runbooks", str(folder / "cyd.md"), "--data-dir", str(folder))
-        command, cwd = [BINARY, "chat", "relay", "--data-dir", str(folder)], self.cluster.cwd
-        done = subprocess.run(
-            command,
-            input="run-chat\n",
-            capture_output=True,
-            text=True,
-            timeout=60,
-            cwd=cwd,
-            env=self.cluster.environment,
-        )
-        self.assertEqual(done.returncode, 0, done.stderr)
-        self.assertEqual(done.stdout.strip(), statement("cyd", "run-chat"))
+    def test_chat_command_prints_members_to_standard_error(self, tmp_path):
+        (tmp_path / "cyd.md").write_text("All about cherries.")
+        self.cluster.command("knowledge", "add", "runbooks", tmp_path / "cyd.md")
+        done = self.cluster.execute("chat", "relay", input="run-chat\n", cwd=self.cluster.cwd)
+        assert done.returncode == 0, done.stderr
+        assert done.stdout.strip() == statement("cyd", "run-chat")
         for name in MEMBERS:
-            self.assertEqual(done.stderr.count(f"[{name}] {name} on run-chat"), 1, done.stderr)
-            self.assertIn(f"[{name}] search_runbooks", done.stderr)
+            assert done.stderr.count(f"[{name}] {name} on run-chat") == 1, done.stderr
+            assert f"[{name}] search_runbooks" in done.stderr
 
     def test_mcp_client_calls_a_team(self):
         answer = self.use_mcp(lambda client: client.call_tool("debate", {"input": "run-mcp"}))
-        self.assertEqual((answer.content[0].text, answer.is_error), (statement("bob", "run-mcp"), False))
+        assert (answer.content[0].text, answer.is_error) == (statement("bob", "run-mcp"), False)
 
     def test_discord_shows_the_working_member_and_then_the_answer(self):
         run = "run-pause-discord"
@@ -410,14 +414,14 @@ class SurfaceTests(TeamCase):
         eventually("the thread names the member", lambda: "ann is working" in str(texts()))
         resume()
         eventually("the thread has only the answer", lambda: texts() == [statement("cyd", run)])
-        self.assertEqual(self.discord.violations, [])
+        assert self.discord.violations == []
 
     def test_helper_agents_are_unreachable(self):
         models = {model.id for model in self.client.models.list()}
         tools = {tool.name for tool in self.use_mcp(lambda client: client.list_tools()).tools}
         for names in (models, tools):
-            self.assertLessEqual(set(TEAMS), names)
-            self.assertEqual([name for name in names if name.endswith(("manager", "rules"))], [])
+            assert set(TEAMS) <= names
+            assert [name for name in names if name.endswith(("manager", "rules"))] == []
         socket = self.connect(self.ada)
         for name in ("project.manager", "debate.manager", "project.rules"):
             requests = [
@@ -428,12 +432,8 @@ class SurfaceTests(TeamCase):
                 ("/v1/workflows", {"workflow": name, "input": "run-x"}),
             ]
             for path, body in requests:
-                self.assertIn(self.ada.send("POST", path, body)[0], (404, 422), body)
-            self.assertIsNotNone(socket.refusal("send", conversationId="helper", agent=name, text="run-x"))
+                assert self.ada.send("POST", path, body)[0] in (404, 422), body
+            assert socket.refusal("send", conversationId="helper", agent=name, text="run-x") is not None
             call = {"jsonrpc": "2.0", "id": 1, "method": "tools/call"}
             call["params"] = {"name": name, "arguments": {"input": "run-x"}}
-            self.assertEqual(self.ada.send("POST", "/mcp", call)[1]["error"]["code"], -32602)
-
-
-if __name__ == "__main__":
-    unittest.main()
+            assert self.ada.send("POST", "/mcp", call)[1]["error"]["code"] == -32602

@@ -3,7 +3,6 @@
 import collections
 import concurrent.futures
 import json
-import os
 import random
 import re
 import select
@@ -12,14 +11,14 @@ import subprocess
 import sys
 import threading
 import time
-import unittest
-import urllib.request
 
 import confluent_kafka
 import confluent_kafka.admin
+import pytest
 import scripted_model
-from running import BINARY, ROOT, Cluster, eventually, options, run
-from shared_kafka import client_settings, needs_local_broker
+from cases import ClusterCase
+from running import ROOT, eventually, request
+from shared_kafka import client_settings
 
 
 class Server(scripted_model.Model):
@@ -51,20 +50,15 @@ class Server(scripted_model.Model):
         self.answer(body, ["done"], None)
 
 
-class ClusterCase(unittest.TestCase):
-    arguments = ()
-
-    @classmethod
-    def setUpClass(cls):
-        os.environ.update(OPENAI_BASE_URL=scripted_model.serve(Server), OPENAI_API_KEY="none", OPENAI_MODEL="script")
-        cls.cluster = Cluster("--gateways", "1", *cls.arguments)
-        cls.addClassCleanup(cls.cluster.stop)
-
-    def setUp(self):
-        Server.released.clear()
-        self.addCleanup(Server.released.set)
-        self.file = self.cluster.folder / f"{self.id()}.events"
+@pytest.mark.cluster(model=Server, environment={"OPENAI_MODEL": "script"}, partitions=2)
+class WorkerCase(ClusterCase):
+    @pytest.fixture(autouse=True)
+    def create_event_file(self, attach_cluster, tmp_path):
+        self.file = tmp_path / "events"
         self.file.touch()
+        Server.released.clear()
+        yield
+        Server.released.set()
 
     def start(self, workflow, given):
         return self.cluster.post("/v1/workflows", {"workflow": workflow, "input": given})["workflowId"]
@@ -76,25 +70,15 @@ class ClusterCase(unittest.TestCase):
         return [line.split()[1:] for line in self.file.read_text().splitlines() if line.startswith(kind)]
 
     def end(self, name):
-        def finished():
-            workflow = self.cluster.get(f"/v1/workflows/{name}?wait=20s")
-            return workflow["status"] in ("completed", "failed", "cancelled") and workflow
-
-        return eventually(f"{name} has ended", finished, seconds=300)
+        return self.cluster.finish(name, seconds=300)
 
     def output(self, name):
         workflow = self.end(name)
-        self.assertEqual(workflow["status"], "completed", workflow)
+        assert workflow["status"] == "completed", workflow
         return workflow["result"]["output"]
 
     def ask(self, prompt):
         return self.start("conversation", {"agent": "clerk", "input": prompt})
-
-    def kill(self, name):
-        os.kill(self.cluster.pids()[name], signal.SIGKILL)
-
-    def log(self, name):
-        return (self.cluster.folder / "logs" / f"{name}.log").read_text()
 
     def members(self):
         return self.cluster.get("/v1/cluster/members")["members"]
@@ -103,30 +87,21 @@ class ClusterCase(unittest.TestCase):
         return next((member["status"] for member in self.members() if member["id"] == name), None)
 
     def metric(self, member, pattern):
-        admin = re.findall(r"admin=(http://\S+)", self.log(member))[-1]
-        with urllib.request.urlopen(f"{admin}/metrics", timeout=10) as answer:
-            return float(re.search(rf"^{pattern}\S* (\S+)$", answer.read().decode(), re.MULTILINE)[1])
+        admin = re.findall(r"admin=(http://\S+)", self.cluster.log(member))[-1]
+        return float(re.search(rf"^{pattern}\S* (\S+)$", request(admin, "GET", "/metrics").body, re.MULTILINE)[1])
 
     def workers(self):
         return self.cluster.get("/v1/agents")["pools"][0]["workers"]
 
     def add_worker(self, name):
-        seed = next(member["address"] for member in self.members() if member["role"] == "silo")
-        places = ["--kafka", self.cluster.places["kafka"], "--registry", self.cluster.places["registry"]]
-        ports = ["--seed", seed, "--listen-node", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"]
-        settings = ["--data-dir", str(self.cluster.folder), *options({"silo.partitions": 2, "log.level": "error"})]
-        process = subprocess.Popen(
-            [BINARY, "agent", "--node-id", name, *places, *ports, *settings], env=self.cluster.environment
-        )
-        self.addCleanup(process.wait)
-        self.addCleanup(process.kill)
+        process = self.cluster.add_node(name, "agent", "--listen-node", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0")
         eventually(f"{name} has joined", lambda: name in self.workers())
         return process
 
 
-class ScalingTests(ClusterCase):
-    arguments = ("--silos", "1", "--agents", "1", "--set", "silo.partitions=2")
-
+@pytest.mark.long
+@pytest.mark.slow
+class TestScaling(WorkerCase):
     def test_adding_and_stopping_workers_repeats_no_model_call(self):
         prompts = [f"hold {number}" for number in range(20)]
         names = [self.ask(prompt) for prompt in prompts]
@@ -151,9 +126,9 @@ class ScalingTests(ClusterCase):
         eventually("the draining workers have left the group", lambda: len(self.workers()) == 1, seconds=8)
         eventually("the first worker has taken over", lambda: used_workers() == {"agent-1"})
         Server.released.set()
-        self.assertEqual([self.output(name) for name in names], ["done"] * 40)
-        self.assertEqual([process.wait(30) for process in added], [0, 0, 0])
-        self.assertEqual({Server.asked[prompt] for prompt in prompts}, {1})
+        assert [self.output(name) for name in names] == ["done"] * 40
+        assert [process.wait(30) for process in added] == [0, 0, 0]
+        assert {Server.asked[prompt] for prompt in prompts} == {1}
 
     def test_cancellation_closes_the_connection_to_the_model(self):
         name = self.ask("hold until cancelled")
@@ -161,7 +136,7 @@ class ScalingTests(ClusterCase):
         self.cluster.post(f"/v1/workflows/{name}/cancel", {})
         cancelled = time.monotonic()
         closed = eventually("the connection is closed", lambda: Server.closed.get("hold until cancelled"))
-        self.assertLess(closed - cancelled, 1)
+        assert closed - cancelled < 1
 
     def test_cancellation_reaches_an_activity(self):
         name = self.start("RunJob", self.job("sleep", 200))
@@ -174,22 +149,21 @@ class ScalingTests(ClusterCase):
         with concurrent.futures.ThreadPoolExecutor(8) as pool:
             names = list(pool.map(self.ask, [f"limit {number}" for number in range(150)]))
         eventually("the limit has dropped", lambda: self.metric("agent-1", limit) <= 32)
-        self.assertEqual([self.output(name) for name in names], ["done"] * 150)
+        assert [self.output(name) for name in names] == ["done"] * 150
         lowest = self.metric("agent-1", limit)
         eventually("it recovers", lambda: self.output(self.ask("hi")) and self.metric("agent-1", limit) > lowest + 5)
-        self.assertGreater(self.metric("agent-1", 'orchestra_agent_queue_time_seconds_count{[^}]*agent="clerk"'), 150)
-        self.assertEqual(self.metric("agent-1", "orchestra_agent_backlog_tasks"), 0)
+        assert self.metric("agent-1", 'orchestra_agent_queue_time_seconds_count{[^}]*agent="clerk"') > 150
+        assert self.metric("agent-1", "orchestra_agent_backlog_tasks") == 0
 
     def test_only_a_task_that_blocks_a_shared_thread_is_reported(self):
         self.output(self.start("RunJob", self.job("thread", 2)))
-        self.assertNotRegex(self.log("agent-1"), "blocking its thread.*job")
+        assert not re.search("blocking its thread.*job", self.cluster.log("agent-1"))
         self.output(self.start("RunJob", self.job("block", 2)))
-        self.assertRegex(self.log("agent-1"), "blocking its thread.*job")
+        assert re.search("blocking its thread.*job", self.cluster.log("agent-1"))
 
 
-class DoctorTests(ClusterCase):
-    arguments = ("--silos", "1", "--agents", "1", "--set", "silo.partitions=2")
-
+@pytest.mark.cluster(shared=False)
+class TestDoctor(WorkerCase):
     def test_doctor_explains_idle_workers(self):
         # These members simulate workers that may not add partitions.
         settings = client_settings(self.cluster.places["kafka"])
@@ -205,16 +179,14 @@ class DoctorTests(ClusterCase):
         for number in range(3):
             identity = {"group.id": f"{self.cluster.prefix}agents.gpu", "client.id": f"gpu-{number}"}
             process = subprocess.Popen([sys.executable, "-c", member, json.dumps(settings | identity)])
-            self.addCleanup(process.wait)
-            self.addCleanup(process.kill)
-        command = ("doctor", "--data-dir", str(self.cluster.folder), "--set", "silo.partitions=2")
+            self.cleanup.callback(process.wait)
+            self.cleanup.callback(process.kill)
         advice = f"--alter --topic {topic} --partitions 3"
-        eventually("doctor gives the command", lambda: advice in " ".join(run(*command)[1].split()))
+        eventually("doctor gives the command", lambda: advice in " ".join(self.cluster.run("doctor")[1].split()))
 
 
-class GrowthTests(ClusterCase):
-    arguments = ("--silos", "1", "--agents", "2", "--set", "silo.partitions=2")
-
+@pytest.mark.cluster(agents=2, shared=False)
+class TestGrowth(WorkerCase):
     def test_new_partitions_are_assigned_if_the_leader_crashes_before_it_sees_them(self):
         admin = confluent_kafka.admin.AdminClient(client_settings(self.cluster.places["kafka"]))
         topic, workers = f"{self.cluster.prefix}agent-tasks", f"{self.cluster.prefix}agents.default"
@@ -224,37 +196,38 @@ class GrowthTests(ClusterCase):
             return [len(member.assignment.topic_partitions) for member in group.members if member.assignment]
 
         eventually("each worker has a partition", lambda: assigned() == [1, 1])
-        self.kill("agent-1")
-        self.kill("agent-2")
+        self.cluster.kill("agent-1")
+        self.cluster.kill("agent-2")
         admin.create_partitions([confluent_kafka.admin.NewPartitions(topic, 4)])[topic].result()
         eventually("the new partitions are assigned", lambda: assigned() == [2, 2])
         for name in [self.start("RunJob", self.job("sleep", 0)) for _ in range(8)]:
             self.output(name)
 
 
-class CrashTests(ClusterCase):
-    arguments = ("--silos", "2", "--agents", "1", "--set", "silo.partitions=4")
-
+@pytest.mark.long
+@pytest.mark.slow
+@pytest.mark.cluster(silos=2, partitions=4)
+class TestCrashes(WorkerCase):
     def test_a_poison_task_fails_and_the_others_complete(self):
         slow = [self.start("RunJob", self.job("sleep", 2)) for _ in range(100)]
         poison = self.start("RunJob", self.job("trap", 0.2))
         failed = self.end(poison)
-        self.assertEqual(failed["status"], "failed", failed)
-        self.assertRegex(failed["error"], f'{poison}.*"job" has crashed its worker 5 times')
-        self.assertEqual(failed["steps"][0]["attempts"], 5)
+        assert failed["status"] == "failed", failed
+        assert re.search(f'{poison}.*"job" has crashed its worker 5 times', failed["error"])
+        assert failed["steps"][0]["attempts"] == 5
         for name in slow:
             self.output(name)
-        self.assertEqual([attempt for name, attempt in self.events("start") if name == poison], list("12345"))
+        assert [attempt for name, attempt in self.events("start") if name == poison] == list("12345")
         letters = self.cluster.get("/v1/dead-letters")
-        self.assertEqual([letter["code"] for letter in letters if letter["key"] == poison], ["poisonMessage"])
+        assert [letter["code"] for letter in letters if letter["key"] == poison] == ["poisonMessage"]
 
     def test_a_series_of_poison_tasks_spares_long_tasks(self):
         long = [self.start("RunJob", self.job("sleep", 1_000)) for _ in range(3)]
         for _ in range(2):
-            self.assertEqual(self.end(self.start("RunJob", self.job("trap", 0.2)))["status"], "failed")
+            assert self.end(self.start("RunJob", self.job("trap", 0.2)))["status"] == "failed"
         for name in long:
             workflow = self.cluster.get(f"/v1/workflows/{name}")
-            self.assertEqual(workflow["status"], "running", (workflow["error"], self.events("start")))
+            assert workflow["status"] == "running", (workflow["error"], self.events("start"))
             self.cluster.post(f"/v1/workflows/{name}/cancel", {})
 
     def test_an_activity_resumes_from_its_checkpoint(self):
@@ -265,11 +238,11 @@ class CrashTests(ClusterCase):
             return steps and steps[0].get("progress", "") >= "3"
 
         eventually("three pages are done", progress)
-        self.kill("agent-1")
-        self.assertEqual(self.output(name), 2)
+        self.cluster.kill("agent-1")
+        assert self.output(name) == 2
         pages = [int(page) for _, page in self.events("page")]
-        self.assertEqual(sorted(set(pages)), list(range(10)))
-        self.assertLessEqual(len(pages), 11)
+        assert sorted(set(pages)) == list(range(10))
+        assert len(pages) <= 11
 
     def test_concurrency_limit_holds_through_crashes(self):
         generator = random.Random(33)
@@ -278,15 +251,14 @@ class CrashTests(ClusterCase):
             job = self.job("fail" if number % 10 == 0 else "sleep", 0.5)
             names[f"c{number % 3}"].append(self.start("Limited", {"customer": f"c{number % 3}", "job": job}))
         queue = self.cluster.get("/v1/queues/Limited/c0")
-        self.assertEqual(len(queue["running"]), 3)
-        self.assertEqual(len(queue["waiting"]), queue["waitingCount"])
+        assert len(queue["running"]) == 3
+        assert len(queue["waiting"]) == queue["waitingCount"]
         for name in queue["running"][:1] + queue["waiting"][-2:]:
             self.cluster.post(f"/v1/workflows/{name}/cancel", {})
         for victim in ("silo-1", "agent-1", "silo-2", "silo-1"):
-            count, pid = len(self.events("start")) + generator.randint(3, 12), self.cluster.pids()[victim]
+            count = len(self.events("start")) + generator.randint(3, 12)
             eventually("more jobs have started", lambda count=count: len(self.events("start")) >= min(count, 80), 120)
-            self.kill(victim)
-            eventually("it has restarted", lambda name=victim, pid=pid: self.cluster.pids().get(name, pid) != pid)
+            self.cluster.replace(victim)
         for customer, ids in names.items():
             changes = []
             for workflow in map(self.end, ids):
@@ -294,21 +266,22 @@ class CrashTests(ClusterCase):
                 for step in workflow["steps"][1:]:
                     changes += [(step["queuedAt"], 1), (step["finishedAt"] or workflow["times"]["finishedAt"], -1)]
             running = [sum(change for _, change in sorted(changes)[: end + 1]) for end in range(len(changes))]
-            self.assertEqual(max(running), 3, customer)
+            assert max(running) == 3, customer
         eventually("all permits are released", lambda: self.cluster.get("/v1/queues") == {"queues": [], "next": None})
 
 
-class IntegrationTests(ClusterCase):
-    command = f"{ROOT}/.venv/bin/python {ROOT}/Examples/Python/word_tools.py"
-    arguments = ("--silos", "1", "--agents", "2", *options({"silo.partitions": 4, "agent.mcp.python": command}))
-
+@pytest.mark.slow
+@pytest.mark.cluster(
+    agents=2, partitions=4, settings={"agent.mcp.python": f"{sys.executable} {ROOT}/Examples/Python/word_tools.py"}
+)
+class TestIntegration(WorkerCase):
     def test_a_python_tool_runs_as_an_activity(self):
         output = self.output(self.start("CallTool", {"text": "Grains keep state"}))
-        self.assertEqual(output, {"words": 3, "longest": "Grains"})
+        assert output == {"words": 3, "longest": "Grains"}
         failed = self.end(self.start("CallTool", {"text": " "}))
-        self.assertEqual(failed["errorCode"], "activityFailed", failed)
+        assert failed["errorCode"] == "activityFailed", failed
 
-    @needs_local_broker("creates topics without a prefix, which all clusters would read")
+    @pytest.mark.local_broker("creates topics without a prefix, which all clusters would read")
     def test_external_topics(self):
         settings = client_settings(self.cluster.places["kafka"])
         admin = confluent_kafka.admin.AdminClient(settings)
@@ -325,18 +298,18 @@ class IntegrationTests(ClusterCase):
             producer.produce("shop.visits", str(number), b"ada")
         producer.flush()
         eventually("visits arrive", lambda: self.cluster.post("/v1/grains/visits/ada/Read", {}))
-        self.kill("agent-1")
-        self.kill("agent-2")
+        self.cluster.kill("agent-1")
+        self.cluster.kill("agent-2")
         expected = [str(number) for number in range(300)]
         eventually("all visits have arrived", lambda: "299" in self.cluster.post("/v1/grains/visits/ada/Read", {}), 90)
-        self.assertEqual(self.cluster.post("/v1/grains/visits/ada/Read", {}), expected)
+        assert self.cluster.post("/v1/grains/visits/ada/Read", {}) == expected
 
         consumer = confluent_kafka.Consumer(settings | {"group.id": "test", "auto.offset.reset": "earliest"})
-        self.addCleanup(consumer.close)
+        self.cleanup.callback(consumer.close)
         consumer.subscribe(["helpdesk.verdicts"])
         verdicts = []
         eventually("30 verdicts", lambda: verdicts.extend(consumer.consume(100, 0.5)) or len(verdicts) >= 30, 90)
-        self.assertEqual(sorted(json.loads(record.value())["number"] for record in verdicts), list(range(30)))
+        assert sorted(json.loads(record.value())["number"] for record in verdicts) == list(range(30))
 
         def rejected():
             letters = [letter for letter in self.cluster.get("/v1/dead-letters") if letter["key"] == "bad"]
@@ -353,10 +326,6 @@ class IntegrationTests(ClusterCase):
 
     def test_queries_and_signal_with_start_over_http(self):
         body = {"workflow": "Limited", "input": {"customer": "c", "job": self.job("sleep", 0)}, "signal": "s"}
-        self.assertEqual(self.cluster.post("/v1/workflows/mine/signal-with-start", body)["workflowId"], "mine")
+        assert self.cluster.post("/v1/workflows/mine/signal-with-start", body)["workflowId"] == "mine"
         start, _ = self.output("mine")
-        self.assertEqual(self.cluster.get("/v1/workflows/mine/queries/start"), start)
-
-
-if __name__ == "__main__":
-    unittest.main()
+        assert self.cluster.get("/v1/workflows/mine/queries/start") == start

@@ -5,36 +5,41 @@ import json
 import re
 import urllib.parse
 
-from discord_desk import CENTS, LONG_WORDS, TENANT, DeskTestCase, Model, echo, payments, words
+import pytest
+from discord_desk import CENTS, LONG_WORDS, TENANT, Desk, DeskCase, Model, echo, payments, words
 from running import eventually
 
 
-class ChatTests(DeskTestCase):
+class TestChat(DeskCase):
     """A second guild has an approvals channel, and a third guild is not configured."""
 
+    @pytest.fixture(scope="class")
     @classmethod
-    def setUpClass(cls):
-        cls.start_discord(allows_content=True)
-        office, unknown = cls.discord.add_guild(), cls.discord.add_guild()
-        cls.office_channel, cls.approvals_channel = cls.discord.add_channel(office), cls.discord.add_channel(office)
-        cls.unknown_channel = cls.discord.add_channel(unknown)
-        role = cls.discord.add_role(office)
-        cls.office_lead = cls.discord.add_user("office-lead", [role])
-        cls.start_cluster(
-            {
+    def desk(cls):
+        with Desk(allows_content=True) as desk:
+            discord = desk.discord
+            office = discord.add_guild()
+            role = discord.add_role(office)
+            cls.office_channel = discord.add_channel(office)
+            cls.approvals_channel = discord.add_channel(office)
+            cls.office_lead = discord.add_user("office-lead", [role])
+            cls.unknown_channel = discord.add_channel(discord.add_guild())
+            desk.settings |= {
                 "content.intent": "true",
                 f"server.{office}.tenant": TENANT,
-                f"server.{office}.roles": f"{cls.discord.add_role(office)}=manager,{role}=lead",
+                f"server.{office}.roles": f"{discord.add_role(office)}=manager,{role}=lead",
                 f"server.{office}.approvals.channel": cls.approvals_channel,
             }
-        )
-        cls.wait_until_connected()
-        eventually("the bot registers its commands", lambda: cls.discord.commands)
+            yield desk
 
-    def tearDown(self):
-        super().tearDown()
-        exceeded, self.discord.exceeded_limits = self.discord.exceeded_limits, []
-        self.assertEqual(exceeded, [])
+    @pytest.fixture(autouse=True)
+    def connected_bot(self, attach_desk):
+        self.wait_until_connected()
+        eventually("the bot registers its commands", lambda: self.discord.commands)
+        yield
+        exceeded = self.discord.exceeded_limits
+        self.discord.exceeded_limits = []
+        assert exceeded == []
 
     def command(self, user, name, channel=None, **options):
         return self.discord.run_command(channel or self.channel, user, name, **options)
@@ -55,24 +60,24 @@ class ChatTests(DeskTestCase):
 
     def link(self, user, key):
         status, body = self.send(key, "POST", "/v1/me/link-codes", {})
-        self.assertEqual(status, 201, body)
+        assert status == 201, body
         self.assert_accepted(self.command(user, "link", code=body["code"]))
         return body["code"]
 
     def unlink(self, user, key):
-        self.assertIn(self.send(key, "DELETE", f"/v1/me/identities/discord:{user}")[0], (200, 204))
+        assert self.send(key, "DELETE", f"/v1/me/identities/discord:{user}")[0] in (200, 204)
 
     def say_over_http(self, key, conversation, text):
         path = f"/v1/conversations/{urllib.parse.quote(conversation, safe='')}"
         status, events = self.send(key, "POST", path, {"agent": "desk", "text": text})
-        self.assertEqual(status, 200, events)
+        assert status == 200, events
         return self.get(key, path)["messages"][-1]["content"]
 
     # Conversations
 
     def test_the_status_names_the_connected_gateway(self):
         status = self.status()
-        self.assertEqual((status["gateway"], status["error"]), ("gateway-1", None))
+        assert (status["gateway"], status["error"]) == ("gateway-1", None)
 
     def test_a_mention_opens_a_thread_with_its_own_conversation(self):
         user = self.new_user()
@@ -83,7 +88,7 @@ class ChatTests(DeskTestCase):
         self.mention(user, "once more", second)
         self.wait_for_answers(first, echo("hello"), echo("again", 3))
         self.wait_for_answers(second, echo("hi"), echo("once more", 3))
-        self.assertEqual(self.answers(self.channel), [])
+        assert self.answers(self.channel) == []
 
     def test_direct_messages_are_answered_in_order(self):
         user = self.new_user()
@@ -101,59 +106,59 @@ class ChatTests(DeskTestCase):
         ]
         self.wait_for_answers(self.mention(user, "hello"), echo("hello"))
         self.wait_until_idle()
-        self.assertEqual([message for message in ignored if message in self.discord.channels], [])
-        self.assertNotIn("ignore this", json.dumps(Model.requests))
+        assert [message for message in ignored if message in self.discord.channels] == []
+        assert "ignore this" not in json.dumps(Model.requests)
 
     def test_an_answer_streams_by_editing_one_message(self):
         thread = self.mention(self.new_user(), "say 200")
         self.wait_for_answers(thread, words(200))
         [message] = self.answer_messages(thread)
         parts = {write["content"] for write in message["writes"] if write["content"].startswith("word0")}
-        self.assertGreaterEqual(len(parts), 3)
+        assert len(parts) >= 3
 
     def test_a_long_answer_is_split(self):
         thread = self.mention(self.new_user(), "long")
         # Discord trims each message, so the comparison ignores spaces.
         eventually("the answer ends", lambda: "".join(self.answers(thread)).replace(" ", "") == "".join(LONG_WORDS))
-        self.assertEqual(len(self.answers(thread)), 3)
+        assert len(self.answers(thread)) == 3
 
     def test_an_answer_cannot_notify_users_or_embed_links(self):
         thread = self.mention(self.new_user(), "everyone")
         self.wait_for_answers(thread, "Hello @everyone")
         [message] = self.answer_messages(thread)
-        self.assertEqual((message["flags"], message["components"]), (4, []))
+        assert (message["flags"], message["components"]) == (4, [])
         for write in message["writes"]:
-            self.assertEqual(write["allowed_mentions"]["parse"], [])
+            assert write["allowed_mentions"]["parse"] == []
 
     def test_attachments_reach_the_model(self):
         image = b"\x89PNG\r\n\x1a\n" + bytes(range(256))
         files = [("my note.txt", "text/plain; charset=utf-8", b"The vase is cracked."), ("a.png", "image/png", image)]
         self.wait_for_answers(self.mention(self.new_user(), "look", files=files), "I see the attachment.")
         requests = json.dumps(Model.requests)
-        self.assertTrue("The vase is cracked." in requests, "The text file is missing.")
-        self.assertTrue(base64.b64encode(image).decode() in requests, "The image is missing.")
+        assert "The vase is cracked." in requests, "The text file is missing."
+        assert base64.b64encode(image).decode() in requests, "The image is missing."
 
     # Approvals
 
     def test_a_member_of_the_role_approves(self):
         order, thread, approval = self.request_refund(self.new_user())
         [row] = approval["components"]
-        self.assertEqual([button["label"] for button in row["components"]], ["Approve", "Reject"])
+        assert [button["label"] for button in row["components"]] == ["Approve", "Reject"]
         for text in ("Allow desk to call refund?", str(CENTS)):
-            self.assertIn(text, approval["content"])
-        self.assertEqual(len(eventually("the answer shows that it is waiting", lambda: self.answers(thread))), 1)
+            assert text in approval["content"]
+        assert len(eventually("the answer shows that it is waiting", lambda: self.answers(thread))) == 1
         self.assert_accepted(self.discord.press(approval, "Approve", self.lead))
         self.wait_for_answers(thread, f"Order {order} is refunded.")
         self.wait_for_decision(approval, f"**Approved** by <@{self.lead}>")
         self.assert_refused(self.discord.press(approval, "Reject", self.new_user([self.role])))
-        self.assertEqual((payments(order), len(self.approvals(thread))), (1, 1))
+        assert (payments(order), len(self.approvals(thread))) == (1, 1)
 
     def test_a_member_of_the_role_rejects(self):
         order, thread, approval = self.request_refund(self.new_user())
         self.assert_accepted(self.discord.press(approval, "Reject", self.lead))
         self.wait_for_answers(thread, f"Order {order} is not refunded.")
         self.wait_for_decision(approval, "Rejected")
-        self.assertEqual(payments(order), 0)
+        assert payments(order) == 0
 
     def test_requests_go_to_the_approvals_channel(self):
         order = self.new_order()
@@ -163,12 +168,12 @@ class ChatTests(DeskTestCase):
         self.assert_accepted(self.discord.press(approval, "Approve", self.office_lead))
         self.wait_for_answers(thread, f"Order {order} is refunded.")
         self.wait_for_decision(approval, "Approved")
-        self.assertEqual(self.approvals(thread), [])
+        assert self.approvals(thread) == []
 
     def test_a_decision_over_http_updates_the_message(self):
         order, thread, approval = self.request_refund(self.new_user())
         path = f"/v1/approvals/{urllib.parse.quote(self.pending_request(order)['id'], safe='')}"
-        self.assertEqual(self.send(self.manager, "POST", path, {"decision": "approve"})[0], 200)
+        assert self.send(self.manager, "POST", path, {"decision": "approve"})[0] == 200
         self.wait_for_decision(approval, "Approved")
         self.wait_for_answers(thread, f"Order {order} is refunded.")
 
@@ -181,7 +186,7 @@ class ChatTests(DeskTestCase):
             return [m for m in self.discord.messages(thread) if m["id"] != approval["id"] and not m["flags"] & 4]
 
         [reply] = eventually("the bot replies in the thread", replies)
-        self.assertNotIn("Error:", reply["content"])
+        assert "Error:" not in reply["content"]
 
     def test_the_requester_and_users_without_the_role_cannot_decide(self):
         requester = self.new_user([self.role])
@@ -190,7 +195,7 @@ class ChatTests(DeskTestCase):
             for label in ("Approve", "Reject"):
                 self.assert_refused(self.discord.press(approval, label, user))
         self.pending_request(order)
-        self.assertEqual(payments(order), 0)
+        assert payments(order) == 0
 
     def test_linking_or_unlinking_does_not_let_the_requester_decide(self):
         requester, key = self.new_user([self.role]), self.new_key()
@@ -209,7 +214,7 @@ class ChatTests(DeskTestCase):
         order, _, approval = self.request_refund(requester)
         self.link(requester, key)
         path = "/v1/approvals/" + self.pending_request(order)["id"].replace("/", "%2F")
-        self.assertEqual(self.send(key, "POST", path, {"decision": "approve"})[0], 403)
+        assert self.send(key, "POST", path, {"decision": "approve"})[0] == 403
         self.assert_accepted(self.discord.press(approval, "Reject", self.lead))
 
     def test_the_answer_is_posted_again_if_its_draft_was_deleted(self):
@@ -229,14 +234,14 @@ class ChatTests(DeskTestCase):
     # Slash commands
 
     def test_the_commands_are_registered(self):
-        self.assertEqual(set(self.discord.commands), {"start", "status", "cancel", "link", "continue"})
+        assert set(self.discord.commands) == {"start", "status", "cancel", "link", "continue"}
 
     def test_start_and_status(self):
         user = self.new_user()
         id = self.start(user, "hello")
         eventually("the workflow completes", lambda: self.workflow(id)["status"] == "completed")
-        self.assertEqual(self.workflow(id)["owner"], f"discord:{user}")
-        self.assertIn("completed", self.assert_accepted(self.command(user, "status", id=id)).lower())
+        assert self.workflow(id)["owner"] == f"discord:{user}"
+        assert "completed" in self.assert_accepted(self.command(user, "status", id=id)).lower()
         self.assert_refused(self.command(self.new_user(), "status", id=id))
         self.assert_refused(self.command(user, "start", workflow="unknown", input="some text"))
 
@@ -245,7 +250,7 @@ class ChatTests(DeskTestCase):
         id = self.start(user, f"refund {order}")
         self.pending_request(order)
         self.assert_refused(self.command(self.lead, "cancel", id=id))
-        self.assertNotEqual(self.workflow(id)["status"], "cancelled")
+        assert self.workflow(id)["status"] != "cancelled"
         self.assert_accepted(self.command(user, "cancel", id=id))
         eventually("the workflow is cancelled", lambda: self.workflow(id)["status"] == "cancelled")
 
@@ -256,9 +261,9 @@ class ChatTests(DeskTestCase):
         self.assert_refused(self.command(user, "link", code="wrong"))
         code = self.link(user, key)
         self.assert_refused(self.command(self.new_user(), "link", code=code))
-        self.assertEqual(self.get(key, "/v1/me")["identities"], [f"discord:{user}"])
+        assert self.get(key, "/v1/me")["identities"] == [f"discord:{user}"]
         self.unlink(user, key)
-        self.assertEqual(self.get(key, "/v1/me")["identities"], [])
+        assert self.get(key, "/v1/me")["identities"] == []
 
     def test_a_linked_user_continues_a_thread_over_http(self):
         user, key = self.new_user(), self.new_key()
@@ -266,8 +271,8 @@ class ChatTests(DeskTestCase):
         thread = self.mention(user, "hello")
         self.wait_for_answers(thread, echo("hello"))
         [conversation] = eventually("the conversation is listed", lambda: self.get(key, "/v1/me")["conversations"])
-        self.assertEqual(conversation["agent"], "desk")
-        self.assertEqual(self.say_over_http(key, conversation["id"], "from the web"), echo("from the web", 3))
+        assert conversation["agent"] == "desk"
+        assert self.say_over_http(key, conversation["id"], "from the web") == echo("from the web", 3)
         self.discord.say(thread, user, "back")
         self.wait_for_answers(thread, echo("hello"), echo("back", 5))
 

@@ -2,28 +2,33 @@
 
 import collections
 
-from discord_desk import DeskTestCase, echo, payments, words
+import pytest
+from discord_desk import Desk, DeskCase, echo, payments, words
 from discord_rest import CREATE_MESSAGE, CREATE_THREAD, EDIT_MESSAGE
 from discord_server import DiscordServer
 from running import eventually
 
+pytestmark = pytest.mark.long
 
-class ConnectionTests(DeskTestCase):
+
+@pytest.mark.slow
+class TestConnection(DeskCase):
     """The bot connects over TLS and without the content intent."""
 
+    @pytest.fixture(scope="class")
     @classmethod
-    def setUpClass(cls):
-        cls.start_discord(uses_tls=True)
-        cls.discord.gateway.heartbeat_milliseconds = 1500
-        cls.start_cluster(environment={"SSL_CERT_FILE": cls.discord.certificate})
+    def desk(cls):
+        with Desk(uses_tls=True) as desk:
+            desk.discord.gateway.heartbeat_milliseconds = 1500
+            desk.environment["SSL_CERT_FILE"] = desk.discord.certificate
+            yield desk
 
-    def setUp(self):
+    @pytest.fixture(autouse=True)
+    def connected_bot(self, attach_desk):
         self.wait_until_connected()
         self.user = self.new_user()
-
-    def tearDown(self):
-        super().tearDown()
-        self.assertEqual(self.discord.gateway.peak_connections, 1)
+        yield
+        assert self.discord.gateway.peak_connections == 1
 
     def assert_resumes_after(self, disturb):
         gateway = self.discord.gateway
@@ -32,14 +37,14 @@ class ConnectionTests(DeskTestCase):
         thread = self.mention(self.user, "hello")
         eventually("the bot resumes", lambda: gateway.resumes > resumes)
         self.wait_for_answers(thread, echo("hello"))
-        self.assertEqual(gateway.identifies, identifies)
+        assert gateway.identifies == identifies
 
     def assert_identifies_after(self, disturb):
         identifies = self.discord.gateway.identifies
         disturb()
         eventually("the bot identifies", lambda: self.discord.gateway.identifies > identifies)
         self.wait_for_answers(self.mention(self.user, "hello"), echo("hello"))
-        self.assertEqual(self.discord.gateway.identifies, identifies + 1)
+        assert self.discord.gateway.identifies == identifies + 1
 
     def test_a_message_does_not_run_twice_if_its_sender_links_before_a_failover(self):
         channel, order = self.discord.add_direct_channel(self.user), self.new_order()
@@ -49,7 +54,7 @@ class ConnectionTests(DeskTestCase):
         self.reply_to(self.discord.run_command(channel, self.user, "link", code=code))
         self.kill_connected_gateway()
         path = "/v1/approvals/" + request["id"].replace("/", "%2F")
-        self.assertEqual(self.send(self.manager, "POST", path, {"decision": "approve"})[0], 200)
+        assert self.send(self.manager, "POST", path, {"decision": "approve"})[0] == 200
         self.wait_for_answers(channel, f"Order {order} is refunded.")
 
     def assert_one_answer_despite(self, kind):
@@ -58,9 +63,9 @@ class ConnectionTests(DeskTestCase):
         thread = self.mention(self.user, "say 150")
         self.wait_for_answers(thread, words(150))
         self.wait_until_idle()
-        self.assertEqual(self.answers(thread), [words(150)])
-        self.assertEqual([fault.operation for fault in faults if not fault.has_occurred], [])
-        self.assertEqual(self.discord.exceeded_limits, [])
+        assert self.answers(thread) == [words(150)]
+        assert [fault.operation for fault in faults if not fault.has_occurred] == []
+        assert self.discord.exceeded_limits == []
 
     def test_a_thread_needs_mentions_without_the_content_intent(self):
         thread = self.mention(self.user, "hello")
@@ -98,7 +103,7 @@ class ConnectionTests(DeskTestCase):
 
     def test_a_restarted_gateway_finds_its_messages_after_their_nonces_expire(self):
         order = self.new_order()
-        self.addCleanup(setattr, self.discord, "nonce_seconds", self.discord.nonce_seconds)
+        self.cleanup.callback(setattr, self.discord, "nonce_seconds", self.discord.nonce_seconds)
         self.discord.nonce_seconds = 0
         identifies = self.discord.gateway.identifies
         direct = self.discord.add_direct_channel(self.user)
@@ -115,8 +120,8 @@ class ConnectionTests(DeskTestCase):
         self.discord.press(self.wait_for_approval(thread, order), "Approve", self.lead)
         self.wait_for_answers(thread, f"Order {order} is refunded.")
         self.wait_until_idle()
-        self.assertEqual((len(self.answers(direct)), len(self.answers(thread)), len(self.approvals(thread))), (3, 1, 1))
-        self.assertEqual(self.discord.gateway.identifies, identifies)
+        assert (len(self.answers(direct)), len(self.answers(thread)), len(self.approvals(thread))) == (3, 1, 1)
+        assert self.discord.gateway.identifies == identifies
 
     def test_a_request_that_is_decided_before_its_message_is_recorded_loses_its_buttons(self):
         order = self.new_order()
@@ -124,23 +129,24 @@ class ConnectionTests(DeskTestCase):
         thread = self.mention(self.user, f"refund {order}")
         eventually("the message is stored", lambda: fault.has_occurred)
         approval, request = self.wait_for_approval(thread, order), self.pending_request(order)
-        workflow, folder = request["workflowId"], str(self.cluster.folder)
-        self.cluster.command("workflow", "approve", workflow, request["step"], "--data-dir", folder)
+        self.cluster.command("workflow", "approve", request["workflowId"], request["step"])
         self.kill_connected_gateway()
         self.wait_for_answers(thread, f"Order {order} is refunded.")
         self.wait_for_decision(approval, "Approved")
 
 
-class FailoverTests(DeskTestCase):
+@pytest.mark.slow
+@pytest.mark.cluster(gateways=2, shared=False)
+class TestFailover(DeskCase):
     USERS = 100
 
-    @classmethod
-    def setUpClass(cls):
-        cls.start_discord()
-        cls.start_cluster(gateways=2)
-        cls.wait_until_connected()
+    @pytest.fixture
+    def desk(self):
+        with Desk() as desk:
+            yield desk
 
     def test_a_hundred_users_get_refunds_while_the_connected_gateway_is_killed_twice(self):
+        self.wait_until_connected()
         gateway = self.discord.gateway
         users, orders, pressed = {}, {}, set()
 
@@ -174,46 +180,60 @@ class FailoverTests(DeskTestCase):
         try:
             eventually("all messages are answered", lambda: not wrong_answers(), 120)
         except AssertionError:
-            self.assertEqual(wrong_answers(), {})
+            assert wrong_answers() == {}
         self.wait_until_idle()
 
-        self.assertEqual(wrong_answers(), {})
-        self.assertEqual(collections.Counter(payments(order) for order in orders.values()), {1: self.USERS})
+        assert wrong_answers() == {}
+        assert collections.Counter(payments(order) for order in orders.values()) == {1: self.USERS}
         for thread in orders:
             [approval] = self.approvals(thread)
             self.wait_for_decision(approval, "Approved")
-        self.assertEqual((gateway.identifies, gateway.peak_connections), (1, 1))
-        self.assertGreaterEqual(gateway.resumes, 2)
+        assert (gateway.identifies, gateway.peak_connections) == (1, 1)
+        assert gateway.resumes >= 2
         exceeded = collections.Counter(self.discord.exceeded_limits)
         print(f"\n  {len(self.discord.requests)} requests, {exceeded.total()} of them rate limited", flush=True)
         # A gateway that takes over does not know how much of each limit its predecessor used.
-        self.assertLessEqual(exceeded.total(), 10, exceeded)
+        assert exceeded.total() <= 10, exceeded
 
 
-class RejectedTokenTests(DeskTestCase):
+@pytest.mark.cluster(shared=False)
+class TestRejectedToken(DeskCase):
+    @pytest.fixture
+    def desk(self):
+        with Desk() as desk:
+            desk.settings["token"] = "wrong-token-5f2c9a81"
+            yield desk
+
     def test_a_rejected_token_stops_only_the_discord_service(self):
-        self.start_discord()
-        self.start_cluster({"token": "wrong-token-5f2c9a81"})
         error = eventually("the service stops", lambda: self.status()["error"])
-        self.assertIn("token", error)
+        assert "token" in error
         status, events = self.send(
             self.create_key("ada"), "POST", "/v1/conversations/c", {"agent": "desk", "text": "hi"}
         )
-        self.assertEqual(status, 200)
-        self.assertIn(echo("hi"), events)
-        self.assertEqual(self.cluster.pids()["gateway-1"], self.cluster.places["pids"]["gateway-1"])
+        assert status == 200
+        assert echo("hi") in events
+        assert self.cluster.pids()["gateway-1"] == self.cluster.places["pids"]["gateway-1"]
         # Discord bans an address that keeps sending unauthorized requests.
-        self.assertLessEqual(self.discord.rejected_tokens, 3)
-        logs = "".join(path.read_text(errors="replace") for path in (self.cluster.folder / "logs").iterdir())
-        self.assertFalse("wrong-token-5f2c9a81" in logs + error, "The token was disclosed.")
+        assert self.discord.rejected_tokens <= 3
+        logs = self.cluster.logs()
+        assert "wrong-token-5f2c9a81" not in logs + error, "The token was disclosed."
 
 
-class UntrustedCertificateTests(DeskTestCase):
-    def test_the_token_is_not_sent_to_an_untrusted_gateway(self):
+@pytest.mark.cluster(shared=False)
+class TestUntrustedCertificate(DeskCase):
+    @pytest.fixture
+    def impostor(self):
+        server = DiscordServer(uses_tls=True)
+        yield server
+        server.stop()
+
+    @pytest.fixture
+    def desk(self, impostor):
         # The REST API needs no certificate, so the WebSocket's own check decides the outcome.
-        self.start_discord()
-        self.addCleanup((impostor := DiscordServer(uses_tls=True)).stop)
-        self.discord.gateway_url = impostor.gateway_url
-        self.start_cluster()
+        with Desk() as desk:
+            desk.discord.gateway_url = impostor.gateway_url
+            yield desk
+
+    def test_the_token_is_not_sent_to_an_untrusted_gateway(self, impostor):
         eventually("the bot tries to connect twice", lambda: impostor.handshakes >= 2)
-        self.assertEqual(impostor.gateway.peak_connections, 0)
+        assert impostor.gateway.peak_connections == 0

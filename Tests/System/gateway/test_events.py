@@ -1,5 +1,6 @@
 """Tests that workflow events arrive exactly once and in order while gateways are killed."""
 
+import contextlib
 import http.client
 import json
 import os
@@ -7,10 +8,10 @@ import random
 import signal
 import threading
 import time
-import unittest
 import urllib.parse
 
-from running import Cluster
+import pytest
+from running import DISCONNECTED, request
 
 
 def follow(gateways, workflow):
@@ -37,87 +38,72 @@ def follow(gateways, workflow):
                     event = {}
                 else:
                     event = {}
-        except (OSError, http.client.HTTPException):
+        except DISCONNECTED:
             pass
         finally:
             connection.close()
         time.sleep(0.05)
 
 
-class EventTests(unittest.TestCase):
-    def test_events_arrive_once_and_in_order_while_gateways_crash(self):
-        cluster = Cluster()
-        self.addCleanup(cluster.stop)
-        gateways, over = cluster.places["gateways"], threading.Event()
+def insist(cluster, path, body=None, accepted=()):
+    """Tries each gateway in turn until one responds."""
+    for gateway in cluster.places["gateways"] * 100:
+        with contextlib.suppress(*DISCONNECTED):
+            response = request(gateway, "POST" if body else "GET", path, body, timeout=10)
+            if response.status < 300:
+                return response.body
+            if response.status in accepted:
+                return None
+            assert response.status >= 500, response.body
+        time.sleep(0.1)
+    pytest.fail(f"No gateway responded to {path}.")
 
-        def kill():
-            # Limit the number of kills, because `up` backs off longer before each restart.
-            for name in ["gateway-1", "gateway-2"] * 4:
-                if over.wait(0.7):
-                    return
-                if pid := cluster.pids().get(name):
-                    os.kill(pid, signal.SIGKILL)
 
-        killer = threading.Thread(target=kill)
-        killer.start()
-        try:
-            seen = {}
+@pytest.mark.cluster(gateways=2, shared=False)
+def test_events_arrive_once_and_in_order_while_gateways_crash(cluster):
+    gateways, over = cluster.places["gateways"], threading.Event()
 
-            def watch(workflow):
-                seen[workflow] = list(follow(gateways, workflow))
+    def kill():
+        # Limit the number of kills, because `up` backs off longer before each restart.
+        for name in ["gateway-1", "gateway-2"] * 4:
+            if over.wait(0.7):
+                return
+            if pid := cluster.pids().get(name):
+                os.kill(pid, signal.SIGKILL)
 
-            names = [f"watched-{number}" for number in range(20)]
-            for name in names:
-                self.insist(cluster, "/v1/workflows", {"workflow": "Article", "input": {"topic": name}, "id": name})
-            watchers = [threading.Thread(target=watch, args=[name]) for name in names]
-            for watcher in watchers:
-                watcher.start()
-            decided = set()
-            end = time.monotonic() + 60
-            while len(decided) < len(names) and time.monotonic() < end:
-                for question in self.insist(cluster, "/v1/approvals") or []:
-                    time.sleep(0.1)
-                    path = f"/v1/approvals/{urllib.parse.quote(question['id'], safe='')}"
-                    self.insist(cluster, path, {"decision": "approve"}, accepted=[409])
-                    decided.add(question["workflowId"])
-            for watcher in watchers:
-                watcher.join(60)
-        finally:
-            over.set()
-            killer.join()
-        self.assertEqual(sorted(seen), sorted(names))
-        time.sleep(1)
+    killer = threading.Thread(target=kill)
+    killer.start()
+    try:
+        seen = {}
+
+        def watch(workflow):
+            seen[workflow] = list(follow(gateways, workflow))
+
+        names = [f"watched-{number}" for number in range(20)]
         for name in names:
-            at_once = list(follow(gateways, name))
-            self.assertEqual(len({event[0] for event in seen[name]}), len(seen[name]), "An event arrived twice.")
-            # Only clients that were connected at the time receive intermediate status events.
-            steps = [[event[2] for event in events if event[1] != "status"] for events in (seen[name], at_once)]
-            self.assertEqual(steps[0], steps[1], name)
-            self.assertEqual(seen[name][-1], at_once[-1], name)
-            self.assertEqual(json.loads(at_once[-1][2])["status"], "completed")
-
-    def insist(self, cluster, path, body=None, accepted=()):
-        """Tries each gateway in turn until one responds."""
-        for attempt in range(200):
-            address = urllib.parse.urlsplit(cluster.places["gateways"][attempt % 2]).netloc
-            connection = http.client.HTTPConnection(address, timeout=10)
-            try:
-                method, data = ("POST", json.dumps(body)) if body else ("GET", None)
-                connection.request(method, path, data, {"Content-Type": "application/json"} if body else {})
-                answer = connection.getresponse()
-                content = answer.read()
-                if answer.status < 300:
-                    return json.loads(content)
-                if answer.status in accepted:
-                    return None
-                self.assertGreaterEqual(answer.status, 500, content)
-            except (OSError, http.client.HTTPException):
-                pass
-            finally:
-                connection.close()
-            time.sleep(0.1)
-        self.fail(f"No gateway responded to {path}.")
-
-
-if __name__ == "__main__":
-    unittest.main()
+            insist(cluster, "/v1/workflows", {"workflow": "Article", "input": {"topic": name}, "id": name})
+        watchers = [threading.Thread(target=watch, args=[name], daemon=True) for name in names]
+        for watcher in watchers:
+            watcher.start()
+        decided = set()
+        end = time.monotonic() + 60
+        while len(decided) < len(names) and time.monotonic() < end:
+            for question in insist(cluster, "/v1/approvals") or []:
+                time.sleep(0.1)
+                path = f"/v1/approvals/{urllib.parse.quote(question['id'], safe='')}"
+                insist(cluster, path, {"decision": "approve"}, accepted=[409])
+                decided.add(question["workflowId"])
+        for watcher in watchers:
+            watcher.join(60)
+    finally:
+        over.set()
+        killer.join()
+    assert sorted(seen) == sorted(names)
+    for name in names:
+        at_once = list(follow(gateways, name))
+        assert len({event[0] for event in seen[name]}) == len(seen[name]), "An event arrived twice."
+        # Only clients that were connected at the time receive intermediate status events.
+        steps = [[event[2] for event in events if event[1] != "status"] for events in (seen[name], at_once)]
+        assert steps[0] == steps[1], name
+        assert seen[name][-1] == at_once[-1], name
+        assert json.loads(at_once[-1][2])["status"] == "completed"

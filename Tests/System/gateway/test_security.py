@@ -3,19 +3,20 @@
 import concurrent.futures
 import json
 import os
+import re
 import socket
-import subprocess
 import threading
-import unittest
 import urllib.error
 import urllib.parse
 import urllib.request
 
+import pytest
 import scripted_model
-from running import BINARY, Cluster, eventually
+from cases import ClusterCase
+from channels import RUN, key_user, quote
+from running import eventually, run
 
 MODEL_KEY = "sk-system-test-5f2c9a81d7e3"
-RUN = "workflows:run"
 # An input that stays in the state of its workflow. A much larger one is moved to the blob store.
 INLINE_TEXT = "x" * 100_000
 
@@ -38,114 +39,64 @@ class Provider(scripted_model.Model):
         self.wfile.write(error)
 
 
-class User:
-    def __init__(self, cluster, name, scopes, *options):
-        self.cluster = cluster
-        made = json.loads(self.command("keys", "create", name, "--scopes", scopes, "--json", *options))
-        self.key, self.id = made["key"], made["id"]
-        eventually("the gateway knows the key", lambda: self.send("GET", "/v1/models")[0] in (200, 403))
-
-    def command(self, *arguments):
-        return self.cluster.command(*arguments, "--data-dir", str(self.cluster.folder))
-
-    def send(self, method, path, body=None, headers=None):
-        """Returns the status and the body, which is parsed unless it is an event stream."""
-        data = None if body is None else json.dumps(body).encode()
-        headers = {"Authorization": f"Bearer {self.key}", "Content-Type": "application/json", **(headers or {})}
-        request = urllib.request.Request(self.cluster.gateway + path, data, headers, method=method)
-        try:
-            answer = urllib.request.urlopen(request, timeout=70)
-        except urllib.error.HTTPError as error:
-            answer = error
-        with answer:
-            text = answer.read().decode()
-            return answer.status, json.loads(text) if "json" in answer.headers.get("Content-Type", "") else text
-
-    def start(self, workflow, value, **more):
-        return self.send("POST", "/v1/workflows", {"workflow": workflow, "input": value, **more})
-
-    def chat(self, text):
-        return self.send(
-            "POST", "/v1/chat/completions", {"model": "clerk", "messages": [{"role": "user", "content": text}]}
-        )
-
-    def request_of(self, workflow):
-        def find():
-            return next(
-                (s["approval"] for s in self.send("GET", f"/v1/workflows/{workflow}")[1]["steps"] if "approval" in s),
-                None,
-            )
-
-        return urllib.parse.quote(eventually("the approval is requested", find), safe="")
+pytestmark = pytest.mark.cluster(
+    model=Provider,
+    environment={"OPENAI_API_KEY": MODEL_KEY, "OPENAI_MODEL": "script"},
+    settings={"gateway.auth.mode": "required"},
+)
 
 
-def start_cluster(*settings):
-    options = [word for setting in ("gateway.auth.mode=required", *settings) for word in ("--set", setting)]
-    return Cluster("--silos", "1", "--agents", "1", "--gateways", "1", *options)
+def chat(user, text):
+    body = {"model": "clerk", "messages": [{"role": "user", "content": text}]}
+    return user.send("POST", "/v1/chat/completions", body)
 
 
-def logs(cluster):
-    return "".join(path.read_text(errors="replace") for path in (cluster.folder / "logs").iterdir())
-
-
-def setUpModule():
-    scripted_model.http.server.ThreadingHTTPServer.request_queue_size = 512
-    os.environ.update(
-        OPENAI_BASE_URL=scripted_model.serve(Provider) + "/v1", OPENAI_API_KEY=MODEL_KEY, OPENAI_MODEL="script"
-    )
-
-
-class SecurityTests(unittest.TestCase):
-    @classmethod
-    def setUpClass(cls):
-        cls.cluster = start_cluster("quota.tenant.bytes=small=250000", "quota.tenant.schedules=small=1")
-        cls.addClassCleanup(cls.cluster.stop)
-
+@pytest.mark.slow
+@pytest.mark.cluster(settings={"quota.tenant.bytes": "small=250000", "quota.tenant.schedules": "small=1"})
+class TestSecurity(ClusterCase):
     def user(self, name, scopes=RUN, tenant="acme"):
-        return User(self.cluster, name, scopes, *(["--tenant", tenant] if tenant else []))
+        return key_user(self.cluster, name, scopes, *(["--tenant", tenant] if tenant else []))
 
     def test_a_user_reaches_only_their_own_workflows(self):
         ada, bob, reader = self.user("ada"), self.user("bob"), self.user("reader", f"{RUN},workflows:read")
-        self.assertEqual(ada.send("POST", "/v1/conversations/c", {"agent": "clerk", "text": "private"})[0], 200)
+        assert ada.send("POST", "/v1/conversations/c", {"agent": "clerk", "text": "private"})[0] == 200
         for path in ("/v1/conversations/c", "/v1/workflows/c"):
-            self.assertEqual([user.send("GET", path)[0] for user in (ada, bob, reader)], [200, 404, 200], path)
-        self.assertEqual(bob.send("GET", "/v1/workflows/c/events")[0], 404)
-        self.assertEqual([len(user.send("GET", "/v1/workflows")[1]["workflows"]) for user in (ada, bob)], [1, 0])
+            assert [user.send("GET", path)[0] for user in (ada, bob, reader)] == [200, 404, 200], path
+        assert bob.send("GET", "/v1/workflows/c/events")[0] == 404
+        assert [len(user.send("GET", "/v1/workflows")[1]["workflows"]) for user in (ada, bob)] == [1, 0]
         for action in ("cancel", "resume", "signals/message"):
-            self.assertEqual(
-                [user.send("POST", f"/v1/workflows/c/{action}", {})[0] for user in (bob, reader)], [404, 403]
-            )
-        self.assertEqual(bob.send("POST", "/v1/conversations/c", {"agent": "clerk", "text": "x"})[0], 409)
-        self.assertEqual([bob.start("conversation", {"agent": "clerk"}, id=id)[0] for id in ("c", "c.4")], [409, 409])
+            assert [user.send("POST", f"/v1/workflows/c/{action}", {})[0] for user in (bob, reader)] == [404, 403]
+        assert bob.send("POST", "/v1/conversations/c", {"agent": "clerk", "text": "x"})[0] == 409
+        assert [bob.try_start("conversation", {"agent": "clerk"}, id=id)[0] for id in ("c", "c.4")] == [409, 409]
         for action, body in (("fork", {"from": "message"}), ("reset", {"to": "message"})):
-            self.assertEqual(ada.send("POST", f"/v1/workflows/c/{action}", body)[0], 403)
-        self.assertEqual(self.user("max", "workflows:manage").send("POST", "/v1/workflows/c/cancel")[0], 200)
+            assert ada.send("POST", f"/v1/workflows/c/{action}", body)[0] == 403
+        assert self.user("max", "workflows:manage").send("POST", "/v1/workflows/c/cancel")[0] == 200
 
     def test_idempotency_keys_are_per_user(self):
         users = [self.user(name, f"{RUN},grains:call") for name in ("one", "two")]
         key, body = {"Idempotency-Key": "same"}, {"workflow": "summarize", "input": "x"}
         ids = [user.send("POST", "/v1/workflows", body, key)[1]["workflowId"] for user in users + users]
-        self.assertEqual(len(set(ids)), 2)
+        assert len(set(ids)) == 2
         sums = [user.send("POST", "/v1/grains/counter/k/Add", {"amount": 1}, key)[1] for user in users + users]
-        self.assertEqual(sums, [1, 2, 1, 2])
+        assert sums == [1, 2, 1, 2]
 
     def test_changes_across_tenants_need_cluster_operate(self):
         ada = self.user("author", f"{RUN},workflows:decide")
-        ada.start("Article", "bees", id="article")
-        path = f"/v1/approvals/{ada.request_of('article')}"
+        ada.try_start("Article", "bees", id="article")
+        path = f"/v1/approvals/{quote(ada.approval_of('article'))}"
         watcher = self.user("watcher", "cluster:read,workflows:read,workflows:decide,grains:call", None)
-        self.assertEqual(watcher.send("GET", "/v1/workflows/~acme~article")[0], 200)
-        self.assertEqual(watcher.send("POST", "/v1/grains/counter/~acme~x/Read", {})[0], 200)
-        self.assertEqual(watcher.send("POST", "/v1/grains/counter/~acme~x/Add", {"amount": 1})[0], 403)
+        assert watcher.send("GET", "/v1/workflows/~acme~article")[0] == 200
+        assert watcher.send("POST", "/v1/grains/counter/~acme~x/Read", {})[0] == 200
+        assert watcher.send("POST", "/v1/grains/counter/~acme~x/Add", {"amount": 1})[0] == 403
         operator = self.user("operator", "cluster:operate,workflows:decide", None)
         statuses = [user.send("POST", path, {"decision": "approve"})[0] for user in (watcher, ada, operator)]
-        self.assertEqual(statuses, [403, 403, 200])
-        lines = [f"{line} " for line in logs(self.cluster).splitlines() if "decide by operator" in line]
+        assert statuses == [403, 403, 200]
+        lines = [f"{line} " for line in self.cluster.logs().splitlines() if "decide by operator" in line]
         received = [line for line in lines if "status=received" in line]
-        self.assertEqual((len(received), len(lines)), (1, 3), "The gateway logs twice and the silo once.")
+        assert (len(received), len(lines)) == (1, 3), "The gateway logs twice and the silo once."
         for line in set(lines) - set(received):
             for field in ("tenant=acme", f"key={operator.id}", "decision=approve", "workflow=~acme~article "):
-                self.assertIn(field, line)
+                assert field in line
 
     def test_callers_cannot_reach_functions_or_internal_fields(self):
         eve = self.user("eve")
@@ -165,11 +116,11 @@ class SecurityTests(unittest.TestCase):
             ),
         ]
         for workflow, value in starts:
-            self.assertEqual(eve.start(workflow, value)[0], 422, value)
+            assert eve.try_start(workflow, value)[0] == 422, value
 
     def test_inputs_of_workflows_are_limited_to_100_mib(self):
         eve = self.user("huge", f"{RUN},workflows:manage")
-        eve.start("Article", "x", id="huge")
+        eve.try_start("Article", "x", id="huge")
         text = "x" * ((100 << 20) + 1)
         posts = {
             "/v1/workflows": {"workflow": "summarize", "input": text},
@@ -177,16 +128,16 @@ class SecurityTests(unittest.TestCase):
             "/v1/workflows/huge/fork": {"from": "facts", "input": text},
             "/v1/conversations/huge-chat": {"agent": "clerk", "text": text},
         }
-        self.assertEqual([eve.send("POST", path, body)[0] for path, body in posts.items()], [413] * 4)
+        assert [eve.send("POST", path, body)[0] for path, body in posts.items()] == [413] * 4
         # The gateway rejects an upload by its announced length, without reading it.
-        self.assertEqual(eve.send("POST", "/v1/blobs", "x", {"Content-Length": str(len(text))})[0], 413)
-        self.assertEqual(eve.chat(text)[0], 413)
+        assert eve.send("POST", "/v1/blobs", "x", {"Content-Length": str(len(text))})[0] == 413
+        assert chat(eve, text)[0] == 413
 
     def test_inputs_of_grains_and_mcp_calls_are_limited_to_1_mib(self):
         eve = self.user("large", f"{RUN},grains:call")
         for size in ((1 << 20) + 1, 3 << 20):
             text = "x" * size
-            self.assertEqual(eve.send("POST", "/v1/grains/fragile/x/Hear", {"word": text})[0], 413)
+            assert eve.send("POST", "/v1/grains/fragile/x/Hear", {"word": text})[0] == 413
             call = {
                 "jsonrpc": "2.0",
                 "id": 1,
@@ -194,7 +145,7 @@ class SecurityTests(unittest.TestCase):
                 "params": {"name": "clerk", "arguments": {"input": text}},
             }
             status, body = eve.send("POST", "/mcp", call)
-            self.assertTrue(status == 413 or body["result"]["isError"])
+            assert status == 413 or body["result"]["isError"]
 
     def test_mcp_call_is_cancelled_when_its_client_disconnects(self):
         eve = self.user("impatient")
@@ -205,37 +156,37 @@ class SecurityTests(unittest.TestCase):
         with socket.create_connection(("127.0.0.1", urllib.parse.urlsplit(self.cluster.gateway).port)) as connection:
             connection.sendall(f"{head}Content-Length: {len(body)}\r\n\r\n{body}".encode())
             eventually("the call runs", lambda: eve.send("GET", "/v1/workflows")[1]["workflows"])
-            self.assertRegex(logs(self.cluster), "mcp by impatient .*status=started.* tool=clerk")
+            assert re.search("mcp by impatient .*status=started.* tool=clerk", self.cluster.logs())
         eventually("the call is cancelled", lambda: eve.send("GET", "/v1/workflows?status=cancelled")[1]["workflows"])
 
     def test_a_tenant_over_its_quota_is_rejected(self):
         eve = self.user("hoarder", tenant="small")
         schedule = {"workflow": "summarize", "input": "x", "cron": "@yearly"}
-        self.assertEqual(eve.start("schedule", schedule, id="first")[0], 202)
+        assert eve.try_start("schedule", schedule, id="first")[0] == 202
         eventually("the schedule is registered", lambda: eve.send("GET", "/v1/workflows/first")[1]["customStatus"])
-        self.assertEqual(eve.start("schedule", schedule)[0], 429)
+        assert eve.try_start("schedule", schedule)[0] == 429
         later = {"startAt": "2999-01-01T00:00:00Z"}
-        statuses = [eve.start("summarize", INLINE_TEXT, id=f"w{number}", **later)[0] for number in range(4)]
-        self.assertEqual(statuses, [202, 202, 429, 429])
-        self.assertEqual(self.user("neighbor").start("summarize", INLINE_TEXT, **later)[0], 202)
+        statuses = [eve.try_start("summarize", INLINE_TEXT, id=f"w{number}", **later)[0] for number in range(4)]
+        assert statuses == [202, 202, 429, 429]
+        assert self.user("neighbor").try_start("summarize", INLINE_TEXT, **later)[0] == 202
 
     def test_a_schedule_pauses_when_its_key_is_revoked(self):
         ada = self.user("scheduler", tenant="timed")
-        ada.start("schedule", {"workflow": "summarize", "input": "x", "cron": "* * * * *"}, id="s")
-        ada.command("keys", "revoke", ada.id)
+        ada.try_start("schedule", {"workflow": "summarize", "input": "x", "cron": "* * * * *"}, id="s")
+        ada.revoke()
         rotated = self.user("scheduler", tenant="timed")
         eventually(
             "the schedule pauses", lambda: rotated.send("GET", "/v1/workflows/s")[1]["status"] == "suspended", 90
         )
-        self.assertEqual(rotated.send("POST", "/v1/workflows/s/resume")[1]["status"], "running")
+        assert rotated.send("POST", "/v1/workflows/s/resume")[1]["status"] == "running"
         rotated.send("POST", "/v1/workflows/s/cancel")
 
     def test_the_provider_api_key_is_never_leaked(self):
         eve = self.user("curious")
-        answers = [eve.chat(f"echo {status}") for status in (400, 401)]
-        self.assertEqual([status for status, _ in answers], [422, 422])
-        self.assertNotIn(MODEL_KEY[-12:], f"{answers}{logs(self.cluster)}")
-        self.assertRegex(logs(self.cluster), "chat by curious .*status=422 tenant=acme .*workflow=~acme~")
+        answers = [chat(eve, f"echo {status}") for status in (400, 401)]
+        assert [status for status, _ in answers] == [422, 422]
+        assert MODEL_KEY[-12:] not in f"{answers}{self.cluster.logs()}"
+        assert re.search("chat by curious .*status=422 tenant=acme .*workflow=~acme~", self.cluster.logs())
 
     def test_config_shows_no_secret(self):
         settings = [
@@ -248,52 +199,43 @@ class SecurityTests(unittest.TestCase):
         ]
         for extra in ([], ["agent.mcpx=server --key Hidden8"]):
             options = [word for setting in settings + extra for word in ("--set", setting)]
-            result = subprocess.run([BINARY, "config", *options], capture_output=True, text=True, check=False)
-            self.assertEqual(bool(result.returncode), bool(extra))
-            self.assertNotIn("Hidden", result.stdout + result.stderr)
+            status, output = run("config", *options)
+            assert bool(status) == bool(extra)
+            assert "Hidden" not in output
 
     def test_one_worker_runs_200_concurrent_model_calls(self):
         ada = self.user("crowd")
         with concurrent.futures.ThreadPoolExecutor(200) as pool:
-            statuses = list(pool.map(lambda _: ada.chat("gather")[0], range(200)))
-        self.assertEqual(statuses, [200] * 200)
+            statuses = list(pool.map(lambda _: chat(ada, "gather")[0], range(200)))
+        assert statuses == [200] * 200
 
 
-class DamageTests(unittest.TestCase):
-    def test_a_full_silo_still_revokes_and_cancels(self):
-        cluster = start_cluster(f"silo.disk.limit.bytes={2 << 20}")
-        self.addCleanup(cluster.stop)
-        eve = User(cluster, "eve", RUN)
-        for number in range(30):
-            eve.start("summarize", INLINE_TEXT, id=f"w{number}", startAt="2999-01-01T00:00:00Z")
-        eventually("the silo is full", lambda: eve.send("POST", "/v1/workflows/w0/signals/s", "x")[0] == 503)
-        with self.assertRaises(urllib.error.HTTPError):
-            urllib.request.urlopen(cluster.places["admin"]["silo-1"] + "/health/ready")
-        cluster.restart()
-        answer = eve.send("POST", "/v1/workflows/w0/cancel")[1]
-        self.assertEqual(answer["status"], "cancelled", answer)
-        self.assertIn("revoked", eve.command("keys", "revoke", "eve"))
+@pytest.mark.cluster(settings={"silo.disk.limit.bytes": 2 << 20}, shared=False)
+def test_a_full_silo_still_revokes_and_cancels(cluster):
+    eve = key_user(cluster, "eve", RUN)
+    for number in range(30):
+        eve.try_start("summarize", INLINE_TEXT, id=f"w{number}", startAt="2999-01-01T00:00:00Z")
+    eventually("the silo is full", lambda: eve.send("POST", "/v1/workflows/w0/signals/s", "x")[0] == 503)
+    with pytest.raises(urllib.error.HTTPError):
+        urllib.request.urlopen(cluster.places["admin"]["silo-1"] + "/health/ready")
+    cluster.restart()
+    answer = eve.send("POST", "/v1/workflows/w0/cancel")[1]
+    assert answer["status"] == "cancelled", answer
+    assert "revoked" in cluster.command("keys", "revoke", "eve")
 
-    def test_a_command_that_crashes_silos_is_blocked(self):
-        cluster = start_cluster()
-        self.addCleanup(cluster.stop)
-        eve, ada = (User(cluster, name, "grains:call", "--tenant", name) for name in ("eve", "ada"))
 
-        def is_blocked():
-            key = os.urandom(4).hex()
-            return (
-                eve.send("POST", f"/v1/grains/fragile/{key}/Hear", {"word": "end your process"})[1]["code"]
-                == "circuitOpen"
-            )
+@pytest.mark.cluster(shared=False)
+def test_a_command_that_crashes_silos_is_blocked(cluster):
+    eve, ada = (key_user(cluster, name, "grains:call", "--tenant", name) for name in ("eve", "ada"))
 
-        eventually("the circuit opens", is_blocked, 120)
-        eventually(
-            "ada is served", lambda: ada.send("POST", "/v1/grains/fragile/f/Hear", {"word": "hello"})[0] == 200
+    def is_blocked():
+        key = os.urandom(4).hex()
+        return (
+            eve.send("POST", f"/v1/grains/fragile/{key}/Hear", {"word": "end your process"})[1]["code"] == "circuitOpen"
         )
-        pid = cluster.pids()["silo-1"]
-        self.assertTrue(all(is_blocked() for _ in range(5)))
-        self.assertEqual(cluster.pids()["silo-1"], pid)
 
-
-if __name__ == "__main__":
-    unittest.main()
+    eventually("the circuit opens", is_blocked, 120)
+    eventually("ada is served", lambda: ada.send("POST", "/v1/grains/fragile/f/Hear", {"word": "hello"})[0] == 200)
+    pid = cluster.pids()["silo-1"]
+    assert all(is_blocked() for _ in range(5))
+    assert cluster.pids()["silo-1"] == pid

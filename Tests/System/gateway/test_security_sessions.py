@@ -1,10 +1,10 @@
 """Attacks sessions, subscriptions, deliveries and WebSockets as other tenants, other users and narrower keys."""
 
 import json
-import unittest
 
-from channels import DECIDE, READ, RUN, ChannelCase, is_answer, quote, request, topics
-from running import eventually
+import pytest
+from channels import DECIDE, READ, RUN, ChannelCase, is_answer, quote, topics
+from running import eventually, request
 
 EVERY_SCOPE = f"{DECIDE},workflows:manage,grains:call,cluster:read,cluster:operate"
 DELIVERY = "orchestra.webhook-delivery"
@@ -28,7 +28,7 @@ def statuses(user, requests):
     return {user.send(method, path, bodies.get((method, path)))[0] for method, path in requests}
 
 
-class SessionAttackTests(ChannelCase):
+class TestSessionAttack(ChannelCase):
     def request_approval(self, author):
         """Starts a workflow that asks the group `lead`, and returns the ids of the workflow and the request."""
         id = author.start("ask-approval", {"details": "confidential"})
@@ -43,18 +43,18 @@ class SessionAttackTests(ChannelCase):
         eve = self.user("eve", "grains:call", ["lead"])
         own = [*session_requests("x"), ("POST", "link-codes"), ("DELETE", "identities/x")]
         for user, requests in ((eve, own), (eve.group("lead"), session_requests("x"))):
-            self.assertEqual(statuses(user, requests), {403})
+            assert statuses(user, requests) == {403}
             for method, path in requests:
-                self.assertEqual(request(self.cluster.gateway, method, f"{user.prefix}/{path}".rstrip("/"))[0], 401)
+                assert request(self.cluster.gateway, method, f"{user.prefix}/{path}".rstrip("/"))[0] == 401
 
     def test_only_a_manager_of_the_tenant_revokes_a_user(self):
         ada = self.user("ada")
         ada.subscribe("order.*")
-        self.assertEqual(self.user("eve").send("POST", "/v1/users/ada/revoke")[0], 403)
+        assert self.user("eve").send("POST", "/v1/users/ada/revoke")[0] == 403
         self.user("boss", "workflows:manage", tenant="elsewhere").call("POST", "/v1/users/ada/revoke")
-        self.assertEqual(len(ada.get()["subscriptions"]), 1)
+        assert len(ada.get()["subscriptions"]) == 1
         revoked = self.user("boss", "workflows:manage").call("POST", "/v1/users/ada/revoke")
-        self.assertEqual((revoked["subscriptions"], ada.get()["subscriptions"]), (1, []))
+        assert (revoked["subscriptions"], ada.get()["subscriptions"]) == (1, [])
 
     def test_subscriptions_do_not_cross_tenants(self):
         ada = self.user("ada", READ, ["lead"])
@@ -70,13 +70,13 @@ class SessionAttackTests(ChannelCase):
         eventually("the victim has been notified", lambda: topics(ada.inbox()).count("secret") == 4)
         for spy in spies:
             spy.announce("end", everyone=True)
-            self.assertEqual(self.streamed_before_end(spy) + self.streamed_before_end(spy, group="lead"), [])
+            assert self.streamed_before_end(spy) + self.streamed_before_end(spy, group="lead") == []
         for session, hook in sessions:
-            self.assertEqual(session.before("end"), [])
-            self.assertEqual([attempt.json["type"] for attempt in hook.receive(1)], ["end"])
+            assert session.before("end") == []
+            assert [attempt.json["type"] for attempt in hook.receive(1)] == ["end"]
         # Nor can the spies publish into the victim's tenant.
         ada.announce("last")
-        self.assertNotIn("end", topics(ada.before("last")))
+        assert "end" not in topics(ada.before("last"))
 
     def test_group_name_cannot_select_another_session(self):
         ada = self.user("ada", groups=["lead"])
@@ -86,7 +86,7 @@ class SessionAttackTests(ChannelCase):
         for tenant in (self.tenant, "other", None):
             for name in names:
                 status, session = self.user("eve", groups=names, tenant=tenant).group(name).send("GET", "")
-                self.assertTrue(status >= 400 or session["subscriptions"] == [], (tenant, name))
+                assert status >= 400 or session["subscriptions"] == [], (tenant, name)
 
     def test_other_users_cannot_reach_a_subscription(self):
         ada, hook = self.key_user("ada"), self.receiver.hook()
@@ -102,13 +102,13 @@ class SessionAttackTests(ChannelCase):
             self.user("ada"),
         ]
         for other in others:
-            self.assertEqual(statuses(other, subscription_requests(subscription["id"])), {404})
-            self.assertNotIn("secret", topics(other.inbox()))
+            assert statuses(other, subscription_requests(subscription["id"])) == {404}
+            assert "secret" not in topics(other.inbox())
             other.call("POST", "notifications/read", {"through": 100})
             copy = other.call("POST", "subscriptions", body, headers=key)
-            self.assertNotEqual(copy["secret"], subscription["secret"])
+            assert copy["secret"] != subscription["secret"]
             other.call("DELETE", f"subscriptions/{copy['id']}")
-        self.assertEqual((ada.get()["inbox"]["unread"], len(ada.get()["subscriptions"]), len(hook.attempts)), (1, 1, 1))
+        assert (ada.get()["inbox"]["unread"], len(ada.get()["subscriptions"]), len(hook.attempts)) == (1, 1, 1)
 
     def test_users_receive_only_what_they_may_read(self):
         blind = {
@@ -125,10 +125,10 @@ class SessionAttackTests(ChannelCase):
             ada.announce("secret", **audience)
         ada.announce("end", everyone=True)
         for name, user in blind.items():
-            self.assertEqual(user.before("end") + self.streamed_before_end(user), [], name)
-            self.assertEqual(user.get()["inbox"]["lastSequence"], 1, name)
-        self.assertNotIn("confidential", str(outsider.before("end")))
-        self.assertIn("confidential", str(lead.before("end")))
+            assert user.before("end") + self.streamed_before_end(user) == [], name
+            assert user.get()["inbox"]["lastSequence"] == 1, name
+        assert "confidential" not in str(outsider.before("end"))
+        assert "confidential" in str(lead.before("end"))
 
     def test_narrower_key_with_the_same_name_reads_no_more(self):
         broad, narrow = self.key_user("ada", READ), self.key_user("ada")
@@ -138,25 +138,25 @@ class SessionAttackTests(ChannelCase):
         bob = self.user("bob")
         self.request_approval(bob)
         bob.announce("end", everyone=True)
-        self.assertEqual(topics(broad.before("end")), ["approval.requested"])
-        self.assertEqual(narrow.before("end") + self.streamed_before_end(narrow), [])
-        self.assertEqual(narrow.deliveries(subscription), [])
+        assert topics(broad.before("end")) == ["approval.requested"]
+        assert narrow.before("end") + self.streamed_before_end(narrow) == []
+        assert narrow.deliveries(subscription) == []
         # Neither key can send the request to the narrower key's receiver.
         for user, target in ((narrow, own), (narrow, subscription), (broad, own)):
-            self.assertEqual(user.send("POST", f"subscriptions/{target['id']}/deliveries/1/replay")[0], 404)
-        self.assertEqual([attempt.json["type"] for attempt in leak.receive(1)], ["end"])
+            assert user.send("POST", f"subscriptions/{target['id']}/deliveries/1/replay")[0] == 404
+        assert [attempt.json["type"] for attempt in leak.receive(1)] == ["end"]
 
-    def test_narrower_key_cannot_get_the_secret_of_a_broader_subscription(self):
+    def test_narrower_key_cannot_get_the_secret_of_a_broader_subscription(self, subtests):
         broad, narrow = self.key_user("ada", READ), self.key_user("ada")
         key, body = {"Idempotency-Key": "guessed"}, {"topics": ["approval.*"], "url": self.receiver.hook().url}
         subscription = broad.call("POST", "subscriptions", body, headers=key)
         # With the secret, the narrower key could forge approval requests that the receiver trusts.
-        with self.subTest("by renewing it first"):
-            self.assertEqual(narrow.send("POST", f"subscriptions/{subscription['id']}/renew")[0], 403)
-        with self.subTest("by repeating the request"):
-            self.assertNotIn(subscription["secret"], str(narrow.send("POST", "subscriptions", body, key)))
-        with self.subTest("by rotating the secret"):
-            self.assertEqual(narrow.send("POST", f"subscriptions/{subscription['id']}/rotate-secret")[0], 403)
+        with subtests.test("by renewing it first"):
+            assert narrow.send("POST", f"subscriptions/{subscription['id']}/renew")[0] == 403
+        with subtests.test("by repeating the request"):
+            assert subscription["secret"] not in str(narrow.send("POST", "subscriptions", body, key))
+        with subtests.test("by rotating the secret"):
+            assert narrow.send("POST", f"subscriptions/{subscription['id']}/rotate-secret")[0] == 403
 
     def test_non_members_cannot_reach_a_group(self):
         subscription = self.user("lead", READ, ["lead"]).group("lead").subscribe("*", url=self.receiver.hook().url)
@@ -168,36 +168,35 @@ class SessionAttackTests(ChannelCase):
             self.key_user("reader", READ),
         ]
         for outsider in outsiders:
-            self.assertEqual(statuses(outsider.group("lead"), session_requests(subscription["id"])), {403})
+            assert statuses(outsider.group("lead"), session_requests(subscription["id"])) == {403}
             client = self.connect(outsider)
             for type in ("followNotifications", "markRead"):
-                self.assertEqual(client.refusal(type, group="lead"), "forbidden")
-        self.assertEqual(len(self.key_user("approver", DECIDE).group("lead").get()["subscriptions"]), 1)
+                assert client.refusal(type, group="lead") == "forbidden"
+        assert len(self.key_user("approver", DECIDE).group("lead").get()["subscriptions"]) == 1
 
     def test_group_gives_a_member_no_further_rights(self):
         lead, member = self.user("lead", READ, ["lead", "finance"]), self.user("member", groups=["lead"])
         lead.group("lead").subscribe("approval.*", "personal")
         group, leak = member.group("lead"), self.receiver.hook()
-        self.assertEqual(group.send("POST", "subscriptions", {"topics": ["approval.*"], "url": leak.url})[0], 403)
+        assert group.send("POST", "subscriptions", {"topics": ["approval.*"], "url": leak.url})[0] == 403
         own = group.subscribe("*", url=leak.url)
         self.request_approval(self.user("ada"))
         # The personal notifications of the member who subscribed stay out of the group's inbox.
         for audience in ({"users": ["lead"]}, {"groups": ["finance"]}):
             lead.announce("personal", **audience)
         lead.announce("end", everyone=True)
-        self.assertEqual(topics(lead.group("lead").before("end")), ["approval.requested"])
-        self.assertEqual(group.before("end") + self.streamed_before_end(member, group="lead"), [])
-        self.assertEqual(group.send("POST", f"subscriptions/{own['id']}/deliveries/1/replay")[0], 404)
-        self.assertEqual([attempt.json["type"] for attempt in leak.receive(1)], ["end"])
+        assert topics(lead.group("lead").before("end")) == ["approval.requested"]
+        assert group.before("end") + self.streamed_before_end(member, group="lead") == []
+        assert group.send("POST", f"subscriptions/{own['id']}/deliveries/1/replay")[0] == 404
+        assert [attempt.json["type"] for attempt in leak.receive(1)] == ["end"]
 
-    def test_member_cannot_take_over_a_broader_subscription_of_the_group(self):
+    @pytest.mark.parametrize("action", ["renew", "rotate-secret"])
+    def test_member_cannot_take_over_a_broader_subscription_of_the_group(self, action):
         lead, member = self.user("lead", READ, ["lead"]), self.user("member", groups=["lead"])
         subscription = lead.group("lead").subscribe("approval.*", url=self.receiver.hook().url)
         # Renewing would silently stop the group's approval requests, and the secret would allow forging them.
-        for action in ("renew", "rotate-secret"):
-            with self.subTest(action):
-                status = member.group("lead").send("POST", f"subscriptions/{subscription['id']}/{action}")[0]
-                self.assertEqual(status, 403)
+        status = member.group("lead").send("POST", f"subscriptions/{subscription['id']}/{action}")[0]
+        assert status == 403
 
     def test_websocket_cannot_reach_the_work_of_others(self):
         ada = self.user("ada")
@@ -230,28 +229,28 @@ class SessionAttackTests(ChannelCase):
                 reply = client.ask(type, **members)
                 if name == "another tenant" and "agent" in members:
                     # An id with a foreign prefix names a new conversation in the caller's own tenant.
-                    self.assertEqual(reply["data"]["conversationId"], f"~other~{chat}")
+                    assert reply["data"]["conversationId"] == f"~other~{chat}"
                 else:
                     code = reply.get("error", {}).get("code")
-                    self.assertIn(code, ("notFound", "forbidden", "conflict"), (name, type, reply))
-        self.assertEqual(ada.get(f"/v1/workflows/{workflow}")["status"], "running")
-        self.assertEqual(len(ada.get("/v1/conversations/chat")["messages"]), 2)
+                    assert code in ("notFound", "forbidden", "conflict"), (name, type, reply)
+        assert ada.get(f"/v1/workflows/{workflow}")["status"] == "running"
+        assert len(ada.get("/v1/conversations/chat")["messages"]) == 2
 
     def test_websocket_checks_the_scope_of_each_request(self):
         approver, reader = (self.connect(self.user("eve", scope)) for scope in ("workflows:decide", "workflows:read"))
         for type in ("followNotifications", "markRead"):
-            self.assertEqual(approver.refusal(type), "forbidden")
+            assert approver.refusal(type) == "forbidden"
         for client in (approver, reader):
-            self.assertEqual(client.refusal("start", workflow="announce", input={"topic": "x"}), "forbidden")
-            self.assertEqual(client.refusal("send", conversationId="c", agent="clerk", text="x"), "forbidden")
+            assert client.refusal("start", workflow="announce", input={"topic": "x"}) == "forbidden"
+            assert client.refusal("send", conversationId="c", agent="clerk", text="x") == "forbidden"
 
     def test_users_cannot_forge_built_in_notifications(self):
         eve, lead = self.user("eve"), self.user("lead", READ, ["lead"])
         lead.subscribe("approval.*", "budget.*", "workflow.completed", "end")
         for topic in ("approval.requested", "budget.nearly_spent", "workflow.completed"):
-            self.assertEqual(eve.finish(eve.start("announce", {"topic": topic, "everyone": True}))["status"], "failed")
+            assert eve.finish(eve.start("announce", {"topic": topic, "everyone": True}))["status"] == "failed"
         eve.announce("end", everyone=True)
-        self.assertEqual(lead.before("end"), [])
+        assert lead.before("end") == []
 
     def test_internal_grains_and_workflows_cannot_be_called(self):
         grains = {
@@ -271,16 +270,16 @@ class SessionAttackTests(ChannelCase):
             for type, methods in grains.items():
                 path = f"/v1/grains/{type}/{quote('subscriptions/0')}"
                 requests = [("GET", path), *(("POST", f"{path}/{method}") for method in methods)]
-                self.assertEqual(statuses(eve, requests), {404}, type)
+                assert statuses(eve, requests) == {404}, type
             client = self.connect(eve)
             for workflow, value in starts:
                 status, problem = eve.send("POST", "/v1/workflows", {"workflow": workflow, "input": value})
-                self.assertIn(status, (404, 422), problem)
-                self.assertIn(client.refusal("start", workflow=workflow, input=value), ("notFound", "invalidArgument"))
+                assert status in (404, 422), problem
+                assert client.refusal("start", workflow=workflow, input=value) in ("notFound", "invalidArgument")
             for path in ("/v1/workflow-definitions", "/openapi.json"):
-                self.assertNotIn("orchestra.webhook", json.dumps(eve.get(path)), path)
+                assert "orchestra.webhook" not in json.dumps(eve.get(path)), path
 
-    def test_delivery_workflows_are_hidden(self):
+    def test_delivery_workflows_are_hidden(self, subtests):
         ada, hook = self.user("ada"), self.receiver.hook(lambda _: (503, {"Retry-After": "3600"}))
         subscription = ada.subscribe("secret", url=hook.url)
         ada.announce("secret", users=["ada"])
@@ -292,14 +291,14 @@ class SessionAttackTests(ChannelCase):
         requests += [("GET", f"/v1/conversations/{id}", None)]
         for eve in (ada, self.user("manager", EVERY_SCOPE), self.user("operator", EVERY_SCOPE, tenant=None)):
             for method, target, body in requests:
-                with self.subTest(target):
-                    self.assertIn(eve.send(method, target, body)[0], (403, 404))
+                with subtests.test(target):
+                    assert eve.send(method, target, body)[0] in (403, 404)
             client = self.connect(eve)
             for type in ("followWorkflow", "cancel"):
-                self.assertEqual(client.refusal(type, workflowId=id), "notFound")
+                assert client.refusal(type, workflowId=id) == "notFound"
             for query in ("", "?status=running", f"?workflow={DELIVERY}"):
-                self.assertNotIn(id, str(eve.send("GET", f"/v1/workflows{query}")), query)
-        self.assertEqual((ada.deliveries(subscription)[0]["status"], len(hook.attempts)), ("pending", 1))
+                assert id not in str(eve.send("GET", f"/v1/workflows{query}")), query
+        assert (ada.deliveries(subscription)[0]["status"], len(hook.attempts)) == ("pending", 1)
 
     def test_queues_do_not_list_deliveries(self):
         ada, manager, listed = self.user("ada"), self.user("manager", EVERY_SCOPE), []
@@ -311,15 +310,11 @@ class SessionAttackTests(ChannelCase):
 
         ada.subscribe("secret", url=self.receiver.hook(respond).url)
         ada.announce("secret", users=["ada"])
-        self.assertEqual(eventually("the delivery is attempted", lambda: listed), [[]])
+        assert eventually("the delivery is attempted", lambda: listed) == [[]]
 
     def test_link_codes_need_workflows_run_and_stay_secret(self):
-        self.assertEqual(self.user("reader", "workflows:read").send("POST", "link-codes")[0], 403)
+        assert self.user("reader", "workflows:read").send("POST", "link-codes")[0] == 403
         ada = self.user("ada", RUN)
         codes = {ada.call("POST", "link-codes")["code"] for _ in range(2)}
-        self.assertEqual(len(codes), 2)
-        self.assertFalse([code for code in codes if code in f"{self.logs()}{ada.get()}"])
-
-
-if __name__ == "__main__":
-    unittest.main()
+        assert len(codes) == 2
+        assert not [code for code in codes if code in f"{self.cluster.logs()}{ada.get()}"]

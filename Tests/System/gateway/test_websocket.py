@@ -6,21 +6,20 @@ import http.client
 import itertools
 import json
 import os
-import pathlib
 import random
+import re
 import signal
 import ssl
 import struct
-import tempfile
 import time
-import unittest
 
+import pytest
 import websockets
-from channels import DECIDE, DISCONNECTED, ChannelCase, Client, is_answer, open_socket, request
+from channels import DECIDE, ChannelCase, Client, is_answer, open_socket
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from running import ONE_OF_EACH, Cluster, eventually, options
+from running import DISCONNECTED, eventually, request
 
 ORIGIN = "https://desk.example.com"
 
@@ -38,9 +37,8 @@ def durable(events):
     return [event for event in events if "cursor" in event]
 
 
-class ConnectionTests(ChannelCase):
-    settings = {"gateway.cors.origins": ORIGIN}
-
+@pytest.mark.cluster(settings={"gateway.cors.origins": ORIGIN})
+class TestConnection(ChannelCase):
     def handshake_status(self, key=None, **more):
         try:
             with open_socket(self.cluster.gateway, key, **more) as connection:
@@ -55,42 +53,42 @@ class ConnectionTests(ChannelCase):
             "Connection: Upgrade\r\nSec-WebSocket-Version: 13\r\n"
             "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n".encode()
         )
-        reader = self.enterContext(link.makefile("rb"))
-        self.assertEqual(reader.readline().split()[1], b"101")
-        self.assertEqual(http.client.parse_headers(reader)["Sec-WebSocket-Accept"], "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=")
+        reader = self.cleanup.enter_context(link.makefile("rb"))
+        assert reader.readline().split()[1] == b"101"
+        assert http.client.parse_headers(reader)["Sec-WebSocket-Accept"] == "s3pPLMBiTxaQ9kYGzzhZRbK+xOo="
         return reader
 
     # The handshake
 
     def test_credential_is_accepted_in_a_header_or_a_subprotocol(self):
         for user in (self.user("ada"), self.key_user("bob")):
-            self.assertEqual(self.connect(user).call("markRead"), {"unread": 0})
+            assert self.connect(user).call("markRead") == {"unread": 0}
             with open_socket(self.cluster.gateway, subprotocols=["orchestra.v1", f"bearer.{user.key}"]) as connection:
-                self.assertEqual(connection.subprotocol, "orchestra.v1")
-                self.assertNotIn(user.key, str(connection.response.headers))
-                self.assertEqual(Client(connection).call("markRead"), {"unread": 0})
+                assert connection.subprotocol == "orchestra.v1"
+                assert user.key not in str(connection.response.headers)
+                assert Client(connection).call("markRead") == {"unread": 0}
 
     def test_missing_or_invalid_credentials_are_refused(self):
         key = self.user("ada").key
         offer = ["orchestra.v1", f"bearer.{key}"]
-        self.assertEqual(self.handshake_status(), 401)
-        self.assertEqual(self.handshake_status(key[:-8] + "A" * 8), 401)
-        self.assertEqual(self.handshake_status(subprotocols=["orchestra.v1", "bearer.wrong"]), 401)
-        self.assertEqual(self.handshake_status(key, subprotocols=offer), 401)
-        self.assertEqual(self.handshake_status(self.user("eve", "grains:call").key), 403)
-        self.assertEqual(self.handshake_status(key, subprotocols=["orchestra.v9"]), 400)
-        self.assertEqual(self.user("ada").send("GET", "/v1/ws")[0], 426)
+        assert self.handshake_status() == 401
+        assert self.handshake_status(key[:-8] + "A" * 8) == 401
+        assert self.handshake_status(subprotocols=["orchestra.v1", "bearer.wrong"]) == 401
+        assert self.handshake_status(key, subprotocols=offer) == 401
+        assert self.handshake_status(self.user("eve", "grains:call").key) == 403
+        assert self.handshake_status(key, subprotocols=["orchestra.v9"]) == 400
+        assert self.user("ada").send("GET", "/v1/ws")[0] == 426
 
     def test_token_in_the_url_is_refused(self):
         key = self.user("ada").key
         for name in ("token", "access_token", "key"):
-            self.assertEqual(self.handshake_status(path=f"/v1/ws?{name}={key}"), 401)
-        self.assertNotIn(key, self.logs())
+            assert self.handshake_status(path=f"/v1/ws?{name}={key}") == 401
+        assert key not in self.cluster.logs()
 
     def test_origin_is_checked(self):
         key = self.user("ada").key
         origins = (self.cluster.gateway, ORIGIN, "https://evil.example", f"{ORIGIN}.evil.example", "null")
-        self.assertEqual([self.handshake_status(key, origin=origin) for origin in origins], [101, 101, 403, 403, 403])
+        assert [self.handshake_status(key, origin=origin) for origin in origins] == [101, 101, 403, 403, 403]
 
     def test_reused_keep_alive_connection_can_be_upgraded(self):
         ada, link = self.user("ada"), self.connect_tcp()
@@ -98,8 +96,8 @@ class ConnectionTests(ChannelCase):
             link.sendall(f"GET /v1/me HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {ada.key}\r\n\r\n".encode())
             with http.client.HTTPResponse(link) as response:
                 response.begin()
-                self.assertEqual(json.load(response)["user"], "ada")
-        self.assertEqual(self.connect(ada, sock=link).call("markRead"), {"unread": 0})
+                assert json.load(response)["user"] == "ada"
+        assert self.connect(ada, sock=link).call("markRead") == {"unread": 0}
 
     # Bad input
 
@@ -123,16 +121,16 @@ class ConnectionTests(ChannelCase):
             reader = self.upgrade(link, ada)
             link.sendall(data)
             reply = reader.read()
-            self.assertEqual((reply[:1], reply[2:4]), (b"\x88", struct.pack("!H", code)), name)
+            assert (reply[:1], reply[2:4]) == (b"\x88", struct.pack("!H", code)), name
         ada.announce("memo")
-        self.assertEqual(bystander.next(stream)["data"]["type"], "memo")
+        assert bystander.next(stream)["data"]["type"] == "memo"
 
     def test_malformed_requests_get_an_error_and_the_connection_stays_open(self):
         client = self.connect(self.user("ada"))
         without_id = ("", "{", "[]", "[" * 100_000, b"{}", '{"type": "markRead"}', '{"type": "markRead", "id": 1}')
         for message in without_id:
             client.connection.send(message)
-            self.assertEqual(client.next(None)["error"]["code"], "invalidArgument", message[:50])
+            assert client.next(None)["error"]["code"] == "invalidArgument", message[:50]
         requests = [
             ("unknown", {}),
             ("markRead", {"typo": 1}),
@@ -143,19 +141,19 @@ class ConnectionTests(ChannelCase):
             *(("followNotifications", {"after": after}) for after in ("x", -1, 1, 2**63 - 1, -(2**63), 1.5)),
         ]
         for type, members in requests:
-            self.assertEqual(client.refusal(type, **members), "invalidArgument", (type, members))
-        self.assertEqual(client.refusal("followWorkflow", workflowId="missing"), "notFound")
-        self.assertEqual(client.call("markRead"), {"unread": 0})
+            assert client.refusal(type, **members) == "invalidArgument", (type, members)
+        assert client.refusal("followWorkflow", workflowId="missing") == "notFound"
+        assert client.call("markRead") == {"unread": 0}
 
     def test_large_message_closes_with_1009(self):
         text = json.dumps({"type": "markRead", "id": "large"})
         for message in (text.ljust((256 << 10) + 1), [text] + [" " * 1_024] * 256):
             client = self.connect(self.user("ada"))
             client.connection.send(text.ljust(256 << 10))
-            self.assertEqual(client.next("large")["type"], "result")
+            assert client.next("large")["type"] == "result"
             with contextlib.suppress(websockets.ConnectionClosed):
                 client.connection.send(message)
-            self.assertEqual(client.close_code(), 1009)
+            assert client.close_code() == 1009
 
     # Closing
 
@@ -167,22 +165,23 @@ class ConnectionTests(ChannelCase):
         ada.revoke()
         eventually("the key is revoked", lambda: ada.send("GET", "")[0] == 401)
         self.user("bob").announce("memo", everyone=True)
-        self.assertRaises(websockets.ConnectionClosed, following.next, stream)
-        self.assertEqual([client.close_code() for client in (following, idle)], [1008, 1008])
+        with pytest.raises(websockets.ConnectionClosed):
+            following.next(stream)
+        assert [client.close_code() for client in (following, idle)] == [1008, 1008]
 
     def test_expired_token_closes_with_1008(self):
         # The gateway tolerates a clock skew of 30 seconds.
-        self.assertEqual(self.connect(self.user("ada", exp=time.time() - 27)).close_code(), 1008)
+        assert self.connect(self.user("ada", exp=time.time() - 27)).close_code() == 1008
 
     def test_sigterm_closes_with_1012(self):
-        self.addCleanup(self.await_gateways)
+        self.cleanup.callback(self.await_gateways)
         idle, following = (self.connect(self.user("ada")) for _ in range(2))
         following.follow("Notifications")
         following.follow("Conversation", conversationId="chat", agent="clerk")
         start = time.monotonic()
-        self.kill("gateway-1", signal.SIGTERM)
-        self.assertLess(time.monotonic() - start, 10, "The connections have delayed the shutdown.")
-        self.assertEqual([client.close_code() for client in (idle, following)], [1012, 1012])
+        self.cluster.replace("gateway-1", signal.SIGTERM)
+        assert time.monotonic() - start < 10, "The connections have delayed the shutdown."
+        assert [client.close_code() for client in (idle, following)] == [1012, 1012]
 
     # Requests
 
@@ -194,21 +193,21 @@ class ConnectionTests(ChannelCase):
         ada.receive(2)
         client = self.connect(ada)
         own, shared = client.follow("Notifications", after="1"), client.follow("Notifications", group="sales")
-        self.assertEqual(client.refusal("markRead", id=shared), "conflict")
+        assert client.refusal("markRead", id=shared) == "conflict"
         ada.announce("memo")
         ada.announce("leads", groups=["sales"])
         events = [client.next(own) for _ in range(2)]
-        self.assertEqual([event["cursor"] for event in events], ["2", "3"])
-        self.assertEqual([event["data"] for event in events], ada.inbox()[1:])
-        self.assertEqual(client.next(shared)["data"]["type"], "leads")
-        self.assertEqual(client.call("markRead", sequences=[3], through=1), {"unread": 1})
-        self.assertEqual(client.call("markRead", through=1, group="sales"), {"unread": 0})
+        assert [event["cursor"] for event in events] == ["2", "3"]
+        assert [event["data"] for event in events] == ada.inbox()[1:]
+        assert client.next(shared)["data"]["type"] == "leads"
+        assert client.call("markRead", sequences=[3], through=1) == {"unread": 1}
+        assert client.call("markRead", through=1, group="sales") == {"unread": 0}
         client.call("unfollow", stream=own)
-        self.assertEqual(client.events(own), [])
+        assert client.events(own) == []
         ada.announce("memo")
         ada.announce("leads", groups=["sales"])
-        self.assertEqual(client.next(shared)["cursor"], "2")
-        self.assertFalse(client.unread[own])
+        assert client.next(shared)["cursor"] == "2"
+        assert not client.unread[own]
 
     def test_workflow_is_started_followed_and_decided(self):
         ada, lead = self.user("ada"), self.connect(self.user("lead", DECIDE, ["lead"]))
@@ -217,22 +216,22 @@ class ConnectionTests(ChannelCase):
         [id] = {client.call("start", **start)["workflowId"] for _ in range(2)}
         stream = client.follow("Workflow", workflowId=id)
         decision = {"approvalId": ada.approval_of(id), "decision": "approve"}
-        self.assertEqual(client.refusal("decide", **decision), "forbidden")
+        assert client.refusal("decide", **decision) == "forbidden"
         codes = [lead.refusal("decide", **decision, idempotencyKey=key) for key in ("first", "first", "second")]
-        self.assertEqual(codes, [None, None, "conflict"])
+        assert codes == [None, None, "conflict"]
         events = client.events(stream)
-        self.assertEqual(events[-1]["data"]["result"]["output"], "A refund")
+        assert events[-1]["data"]["result"]["output"] == "A refund"
         # Server-Sent Events have the same ids.
-        self.assertIn(f"id: {events[-1]['cursor']}\n", ada.get(f"/v1/workflows/{id}/events"))
-        self.assertEqual(client.events(client.follow("Workflow", workflowId=id, after=events[-1]["cursor"])), [])
-        self.assertRegex(self.logs(), rf"decide by lead .*status=ok.* tenant={self.tenant}")
+        assert f"id: {events[-1]['cursor']}\n" in ada.get(f"/v1/workflows/{id}/events")
+        assert client.events(client.follow("Workflow", workflowId=id, after=events[-1]["cursor"])) == []
+        assert re.search(rf"decide by lead .*status=ok.* tenant={self.tenant}", self.cluster.logs())
 
     def test_workflow_is_cancelled(self):
         client = self.connect(self.user("ada"))
         id = client.call("start", workflow="ask-approval", input={"details": "x"})["workflowId"]
         stream = client.follow("Workflow", workflowId=id)
         client.call("cancel", workflowId=id)
-        self.assertEqual(client.events(stream)[-1]["data"]["status"], "cancelled")
+        assert client.events(stream)[-1]["data"]["status"] == "cancelled"
 
     def test_conversation_streams_tokens_tool_events_and_approvals(self):
         client, lead = self.connect(self.user("ada")), self.connect(self.user("lead", DECIDE, ["lead"]))
@@ -241,20 +240,20 @@ class ConnectionTests(ChannelCase):
         message = client.call("send", **chat, text="say 30")["message"]
         events = client.events(stream, is_answer)
         answer, tokens = events[-1]["data"], [event["data"]["text"] for event in filter(named("text"), events)]
-        self.assertEqual((answer["replyTo"], answer["content"].split()), (message, [f"word{n}" for n in range(30)]))
-        self.assertGreater(len(tokens), 1)
-        self.assertTrue(answer["content"].startswith("".join(tokens)), tokens)
+        assert (answer["replyTo"], answer["content"].split()) == (message, [f"word{n}" for n in range(30)])
+        assert len(tokens) > 1
+        assert answer["content"].startswith("".join(tokens)), tokens
 
         client.call("send", **chat, text="raise x 500")
         events = client.events(stream, named("approval"))
         lead.call("decide", approvalId=events[-1]["data"]["id"], decision="approve")
         events += client.events(stream, is_answer)
         messages = [event["data"] for event in durable(events)]
-        self.assertEqual([message["role"] for message in messages], ["user", "assistant", "tool", "assistant"])
-        self.assertEqual(messages[1]["toolCalls"][0]["name"], "raise")
-        self.assertEqual(messages[3]["content"], "The tool says 500.")
+        assert [message["role"] for message in messages] == ["user", "assistant", "tool", "assistant"]
+        assert messages[1]["toolCalls"][0]["name"] == "raise"
+        assert messages[3]["content"] == "The tool says 500."
         client.call("cancel", workflowId="chat")
-        self.assertEqual(durable(client.events(stream)), [])
+        assert durable(client.events(stream)) == []
 
     def test_http_conversation_continues_on_a_websocket(self):
         ada, chat = self.user("ada"), {"conversationId": "chat", "agent": "clerk"}
@@ -268,38 +267,32 @@ class ConnectionTests(ChannelCase):
         events += client.events(stream, is_answer)
         expected = ["one", "You said one; 1 messages.", "two", "You said two; 3 messages."]
         expected += ["three", "You said three; 5 messages."]
-        self.assertEqual([event["data"]["content"] for event in durable(events)], expected)
-        self.assertEqual([message["content"] for message in ada.get("/v1/conversations/chat")["messages"]], expected)
+        assert [event["data"]["content"] for event in durable(events)] == expected
+        assert [message["content"] for message in ada.get("/v1/conversations/chat")["messages"]] == expected
 
 
-class TLSTests(unittest.TestCase):
-    def test_open_gateway_serves_wss(self):
-        folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
-        key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name.from_rfc4514_string("CN=localhost")
-        now, day = datetime.datetime.now(datetime.UTC), datetime.timedelta(days=1)
-        certificate = x509.CertificateBuilder(name, name, key.public_key(), 1, now - day, now + day)
-        pem, files = serialization.Encoding.PEM, {part: folder / part for part in ("certificate", "key")}
-        files["certificate"].write_bytes(certificate.sign(key, hashes.SHA256()).public_bytes(pem))
-        files["key"].write_bytes(
-            key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-        )
-        settings = {f"gateway.tls.{part}": file for part, file in files.items()}
-        cluster = Cluster(*ONE_OF_EACH, *options(settings | {"silo.partitions": 2}))
-        self.addCleanup(cluster.stop)
-        tls = {"ssl": ssl.create_default_context(cafile=files["certificate"]), "server_hostname": "localhost"}
-        client = Client(self.enterContext(open_socket(cluster.gateway, **tls)))
-        id = client.call("start", workflow="announce", input={"topic": "memo", "count": 50})["workflowId"]
-        self.assertEqual(client.events(client.follow("Workflow", workflowId=id))[-1]["data"]["status"], "completed")
-        client.connection.close()
-        self.assertEqual(client.close_code(), 1000)
-        # Without credentials, only the Origin check keeps other web sites out.
-        with self.assertRaises(websockets.InvalidStatus), open_socket(cluster.gateway, origin=ORIGIN, **tls):
-            pass
+def test_open_gateway_serves_wss(clusters, cleanup, tmp_path):
+    key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name.from_rfc4514_string("CN=localhost")
+    now, day = datetime.datetime.now(datetime.UTC), datetime.timedelta(days=1)
+    certificate = x509.CertificateBuilder(name, name, key.public_key(), 1, now - day, now + day)
+    pem, files = serialization.Encoding.PEM, {part: tmp_path / part for part in ("certificate", "key")}
+    files["certificate"].write_bytes(certificate.sign(key, hashes.SHA256()).public_bytes(pem))
+    files["key"].write_bytes(key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()))
+    settings = {f"gateway.tls.{part}": file for part, file in files.items()}
+    cluster = clusters.start(partitions=2, settings=settings)
+    tls = {"ssl": ssl.create_default_context(cafile=files["certificate"]), "server_hostname": "localhost"}
+    client = Client(cleanup.enter_context(open_socket(cluster.gateway, **tls)))
+    id = client.call("start", workflow="announce", input={"topic": "memo", "count": 50})["workflowId"]
+    assert client.events(client.follow("Workflow", workflowId=id))[-1]["data"]["status"] == "completed"
+    client.connection.close()
+    assert client.close_code() == 1000
+    # Without credentials, only the Origin check keeps other web sites out.
+    with pytest.raises(websockets.InvalidStatus), open_socket(cluster.gateway, origin=ORIGIN, **tls):
+        pass
 
 
-class ResumeTests(ChannelCase):
-    gateways = 2
-
+@pytest.mark.cluster(gateways=2, shared=False)
+class TestResume(ChannelCase):
     def test_each_durable_event_arrives_once_and_in_order_while_gateways_are_killed(self):
         ada, generator = self.user("ada"), random.Random(int(os.environ.get("SEED", 34)))
         ada.subscribe("memo")
@@ -334,7 +327,7 @@ class ResumeTests(ChannelCase):
             remaining = generator.randint(30, 70)
             while not is_complete():
                 message = json.loads(connection.recv(60))
-                self.assertNotEqual(message["type"], "error", message)
+                assert message["type"] != "error", message
                 if message["type"] == "end":
                     ended.add(message["id"])
                 if "cursor" in message:
@@ -342,8 +335,7 @@ class ResumeTests(ChannelCase):
                     if is_answer(message):
                         ask(connection)
                     if (remaining := remaining - 1) == 0 and len(killed) < kills:
-                        killed.append(self.cluster.pids()[victim])
-                        os.kill(killed[-1], signal.SIGKILL)
+                        killed.append(self.cluster.kill(victim))
                         # The events that were still in transit are lost, as they would be on a real network.
                         return
 
@@ -363,11 +355,11 @@ class ResumeTests(ChannelCase):
             return is_complete()
 
         eventually("all events have arrived", resume, 180)
-        self.assertEqual(len(set(killed)), kills)
+        assert len(set(killed)) == kills
         self.await_gateways()
 
-        self.assertEqual([event["data"] for event in seen["inbox"]], ada.inbox())
-        self.assertEqual([event["data"]["data"]["n"] for event in seen["inbox"]], list(range(1, count + 1)))
+        assert [event["data"] for event in seen["inbox"]] == ada.inbox()
+        assert [event["data"]["data"]["n"] for event in seen["inbox"]] == list(range(1, count + 1))
 
         def journal(events):
             # A status event is a snapshot, so a reader that comes later gets only the last one.
@@ -375,14 +367,10 @@ class ResumeTests(ChannelCase):
 
         client = self.connect(ada)
         reference = client.events(client.follow("Workflow", workflowId=workflow))
-        self.assertGreaterEqual(len(journal(reference)), 2 * count)
-        self.assertEqual(journal(seen["workflow"]), journal(reference))
-        self.assertEqual(seen["workflow"][-1]["data"], reference[-1]["data"])
-        self.assertEqual(len({event["cursor"] for event in seen["workflow"]}), len(seen["workflow"]))
+        assert len(journal(reference)) >= 2 * count
+        assert journal(seen["workflow"]) == journal(reference)
+        assert seen["workflow"][-1]["data"] == reference[-1]["data"]
+        assert len({event["cursor"] for event in seen["workflow"]}) == len(seen["workflow"])
 
         expected = [(text, " ".join(f"word{n}" for n in range(int(text[4:])))) for text in questions]
-        self.assertEqual([event["data"]["content"] for event in seen["chat"]], list(itertools.chain(*expected)))
-
-
-if __name__ == "__main__":
-    unittest.main()
+        assert [event["data"]["content"] for event in seen["chat"]] == list(itertools.chain(*expected))

@@ -2,18 +2,11 @@
 
 import json
 import os
-import pathlib
-import shutil
 import signal
-import socket
-import subprocess
-import tempfile
 import time
-import unittest
-import urllib.error
-import urllib.request
 import uuid
 
+import pytest
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import (
     AdminClient,
@@ -24,53 +17,45 @@ from confluent_kafka.admin import (
     NewTopic,
     OffsetSpec,
 )
-from running import BINARY
-from shared_kafka import needs_local_broker
+from running import DISCONNECTED, eventually, fetch, free_ports
 
 PARTITIONS = 2
 STARTS, CHANGELOG = "workflow-start-events", "orchestra.state"
 
 
-def free_address():
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return f"127.0.0.1:{listener.getsockname()[1]}"
+def free_addresses(count):
+    return [f"127.0.0.1:{port}" for port in free_ports(count)]
 
 
 def request(address, path, body=None):
     """Returns the status, or 0 if there is no response, and the body as text."""
-    data = None if body is None else json.dumps(body).encode()
-    message = urllib.request.Request(f"http://{address}{path}", data, {"Content-Type": "application/json"})
     try:
-        with urllib.request.urlopen(message, timeout=15) as response:
-            return response.status, response.read().decode()
-    except urllib.error.HTTPError as error:
-        with error:
-            return error.code, error.read().decode()
-    except OSError:
+        response = fetch(f"http://{address}", "GET" if body is None else "POST", path, body, timeout=15)
+    except DISCONNECTED:
         return 0, ""
+    return response.status, response.body.decode()
 
 
 def results(futures):
     return {key: future.result(30) for key, future in futures.items()}
 
 
-@needs_local_broker("controls the broker's process and damages its data")
-class KafkaAccidentTests(unittest.TestCase):
+@pytest.mark.local_broker("controls the broker's process and damages its data")
+@pytest.mark.long
+@pytest.mark.slow
+class TestKafkaAccidents:
     """Each test has its own broker, silo and gateway. Workflows are scheduled for later, so they need no worker."""
 
-    def setUp(self):
-        self.folder = pathlib.Path(tempfile.mkdtemp(prefix="orchestra-accidents-"))
-        self.addCleanup(shutil.rmtree, self.folder, ignore_errors=True)
+    @pytest.fixture(autouse=True)
+    def start_nodes(self, clusters):
         self.processes = {}
-        self.addCleanup(self.kill_all)
-        self.kafka, registry, self.seed, self.gateway, self.silo = (free_address() for _ in range(5))
-        self.environment = os.environ | {
+        self.kafka, registry, self.seed, self.gateway, self.silo = free_addresses(5)
+        environment = {
             "ORCHESTRA_KAFKA_BOOTSTRAP_SERVERS": self.kafka,
             "ORCHESTRA_REGISTRY_URL": f"http://{registry}",
-            "ORCHESTRA_SILO_PARTITIONS": str(PARTITIONS),
             "ORCHESTRA_BROKER_TRANSACTIONAL_ID_EXPIRATION": "3s",
         }
+        self.cluster = clusters.create(partitions=PARTITIONS, environment=environment)
         self.spawn("broker", "broker", "--listen", self.kafka, "--registry-listen", registry)
         self.wait(lambda: request(registry, "/subjects")[0] == 200)
         self.admin = AdminClient({"bootstrap.servers": self.kafka, "log_level": 0})
@@ -79,9 +64,7 @@ class KafkaAccidentTests(unittest.TestCase):
     # Processes
 
     def spawn(self, name, *arguments):
-        with open(self.folder / f"{name}.log", "w") as log:
-            command = [BINARY, *arguments, "--data-dir", self.folder / name]
-            self.processes[name] = subprocess.Popen(command, env=self.environment, stdout=log, stderr=log)
+        self.processes[name] = self.cluster.spawn(name, *arguments, folder=self.cluster.folder / name)
 
     def spawn_silo(self, name, listen, admin):
         self.spawn(name, "silo", "--node-id", name, "--listen", listen, "--admin-listen", admin, "--seed", self.seed)
@@ -102,27 +85,16 @@ class KafkaAccidentTests(unittest.TestCase):
     def restart_after_exit(self):
         """Running nodes exit when a loss is accepted, so that their supervisor restarts them."""
         for name in ("gateway", "silo"):
-            self.assertEqual(self.processes[name].wait(30), 1)
+            assert self.processes[name].wait(30) == 1
         self.start()
 
-    def kill_all(self):
-        for process in self.processes.values():
-            process.kill()
-            process.wait()
-
     def command(self, *arguments):
-        command = [BINARY, *arguments, "--data-dir", self.folder / "tools"]
-        return subprocess.run(command, env=self.environment, capture_output=True, text=True, timeout=60, check=False)
+        return self.cluster.execute(*arguments, folder=self.cluster.folder / "tools")
 
     # Expectations
 
     def wait(self, condition):
-        deadline = time.monotonic() + 40
-        while not condition():
-            if time.monotonic() > deadline:
-                logs = [f"{log.name}:\n{log.read_text()[-3000:]}" for log in self.folder.glob("*.log")]
-                self.fail("\n".join(["timed out", *logs]))
-            time.sleep(0.1)
+        eventually("the cluster has the expected state", condition)
 
     def expect_ready(self):
         self.wait(lambda: all(request(node, "/health/ready")[0] == 200 for node in (self.silo, self.gateway)))
@@ -131,28 +103,28 @@ class KafkaAccidentTests(unittest.TestCase):
         """Asserts that the readiness check and `doctor` report the advice, and that the gateway rejects work."""
         for node in nodes or (self.silo, self.gateway):
             self.wait(lambda node=node: (reply := request(node, "/health/ready"))[0] == 503 and advice in reply[1])
-        self.assertEqual(request(self.gateway, "/v1/workflows", {"workflow": "summarize", "input": "x"})[0], 503)
+        assert request(self.gateway, "/v1/workflows", {"workflow": "summarize", "input": "x"})[0] == 503
         doctor = self.command("doctor")
-        self.assertEqual(doctor.returncode, 1)
-        self.assertIn(advice, doctor.stdout)
+        assert doctor.returncode == 1
+        assert advice in doctor.stdout
 
     def expect_refusal_to_start(self, advice):
         self.spawn_nodes()
-        self.assertEqual(self.processes["silo"].wait(30), 2)
-        self.assertIn(advice, (self.folder / "silo.log").read_text())
+        assert self.processes["silo"].wait(30) == 2
+        assert advice in self.cluster.log("silo")
         self.expect_refusal(advice, [self.gateway])
         self.stop()
 
     def recover(self, *arguments):
         result = self.command("recover", *arguments)
-        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+        assert result.returncode == 0, result.stdout + result.stderr
 
     def schedule(self, count, text="x"):
         later = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 3600))
         ids = [uuid.uuid4().hex for _ in range(count)]
         for name in ids:
             body = {"workflow": "summarize", "input": text, "id": name, "startAt": later}
-            self.assertEqual(request(self.gateway, "/v1/workflows", body)[0], 202)
+            assert request(self.gateway, "/v1/workflows", body)[0] == 202
         return ids
 
     def statuses(self, ids):
@@ -180,7 +152,7 @@ class KafkaAccidentTests(unittest.TestCase):
         producer = Producer({"bootstrap.servers": self.kafka})
         for number in range(count * PARTITIONS):
             producer.produce(topic, b"garbage", partition=number % PARTITIONS)
-        self.assertEqual(producer.flush(10), 0)
+        assert producer.flush(10) == 0
 
     def dead_letters(self):
         return sum(end.offset for end in self.ends("orchestra.dead-letters"))
@@ -195,7 +167,7 @@ class KafkaAccidentTests(unittest.TestCase):
         self.expect_refusal("was deleted and created again")
         self.recover("--accept-loss", STARTS)
         self.restart_after_exit()
-        self.assertEqual(self.statuses(before + self.schedule(4)), {"scheduled"})
+        assert self.statuses(before + self.schedule(4)) == {"scheduled"}
 
     def test_a_recreated_topic_that_grew_past_the_old_offsets_is_read_once_from_its_beginning(self):
         self.schedule(6)
@@ -211,8 +183,8 @@ class KafkaAccidentTests(unittest.TestCase):
         letters = self.dead_letters()
         self.recover("--accept-loss", STARTS)
         self.start()
-        self.assertEqual(self.statuses(self.schedule(8)), {"scheduled"})
-        self.assertEqual(self.dead_letters(), letters)
+        assert self.statuses(self.schedule(8)) == {"scheduled"}
+        assert self.dead_letters() == letters
 
     def test_a_deleted_changelog_does_not_replay_its_inputs(self):
         lost = self.schedule(6)
@@ -221,8 +193,8 @@ class KafkaAccidentTests(unittest.TestCase):
         self.expect_refusal_to_start(f"recover --accept-loss {CHANGELOG}")
         self.recover("--accept-loss", CHANGELOG)
         self.start()
-        self.assertEqual(self.statuses(self.schedule(4)), {"scheduled"})
-        self.assertEqual(self.statuses(lost), {404})
+        assert self.statuses(self.schedule(4)) == {"scheduled"}
+        assert self.statuses(lost) == {404}
 
     def test_a_changelog_with_retention(self):
         kept = self.schedule(6)
@@ -230,46 +202,46 @@ class KafkaAccidentTests(unittest.TestCase):
         self.expect_refusal("cleanup.policy=compact")
         self.configure(CHANGELOG, "cleanup.policy", "compact")
         self.expect_ready()
-        self.assertEqual(self.statuses(kept), {"scheduled"})
+        assert self.statuses(kept) == {"scheduled"}
         self.configure(CHANGELOG, "cleanup.policy", "delete")
         self.delete_records(CHANGELOG)
         self.configure(CHANGELOG, "cleanup.policy", "compact")
         self.expect_refusal(f"recover --accept-loss {CHANGELOG}")
         self.recover("--accept-loss", CHANGELOG)
         self.restart_after_exit()
-        self.assertEqual(self.statuses(kept), {404})
+        assert self.statuses(kept) == {404}
 
     def test_added_partitions(self):
         kept = self.schedule(6)
         self.stop()
         results(self.admin.create_partitions([NewPartitions(name, 3) for name in (STARTS, CHANGELOG, "agent-tasks")]))
         self.expect_refusal_to_start(f"keep silo.partitions={PARTITIONS}")
-        self.assertNotEqual(self.command("recover", "--accept-loss", STARTS).returncode, 0)
+        assert self.command("recover", "--accept-loss", STARTS).returncode != 0
         self.delete(STARTS)
         self.recover("--accept-loss", STARTS)
         self.start()
-        self.assertEqual(self.statuses(kept + self.schedule(4)), {"scheduled"})
-        self.assertEqual(self.command("doctor").returncode, 0)
+        assert self.statuses(kept + self.schedule(4)) == {"scheduled"}
+        assert self.command("doctor").returncode == 0
 
     def test_a_replaced_registry(self):
         kept = self.schedule(6)
         self.stop()
-        registry = free_address()
-        self.environment["ORCHESTRA_REGISTRY_URL"] = f"http://{registry}"
+        [registry] = free_addresses(1)
+        self.cluster.environment["ORCHESTRA_REGISTRY_URL"] = f"http://{registry}"
         self.spawn("registry", "broker", "--no-kafka", "--registry-listen", registry)
         self.wait(lambda: request(registry, "/subjects")[0] == 200)
         self.expect_refusal_to_start("recover --restore-schemas")
-        self.assertEqual(json.loads(request(registry, "/subjects")[1]), [])
+        assert json.loads(request(registry, "/subjects")[1]) == []
         self.recover("--restore-schemas")
         self.start()
-        self.assertEqual(self.statuses(kept + self.schedule(4)), {"scheduled"})
+        assert self.statuses(kept + self.schedule(4)) == {"scheduled"}
         # The registry is replaced again while the cluster runs, and another schema takes the first id.
         self.processes["registry"].kill()
         self.processes["registry"].wait()
         self.spawn("shifted", "broker", "--no-kafka", "--registry-listen", registry)
         self.wait(lambda: request(registry, "/subjects/other/versions", {"schema": '"long"'})[0] == 200)
         self.expect_refusal("recover --restore-schemas")
-        self.assertNotEqual(self.command("recover", "--restore-schemas").returncode, 0)
+        assert self.command("recover", "--restore-schemas").returncode != 0
 
     def test_stopped_partitions_are_reported(self):
         self.schedule(10)
@@ -279,7 +251,7 @@ class KafkaAccidentTests(unittest.TestCase):
         self.spawn_nodes()
         self.expect_refusal("silo.input.gaps=accept")
         self.stop()
-        self.environment["ORCHESTRA_SILO_INPUT_GAPS"] = "accept"
+        self.cluster.environment["ORCHESTRA_SILO_INPUT_GAPS"] = "accept"
         self.start()
         self.wait(lambda: self.command("doctor").returncode == 0)
 
@@ -291,19 +263,19 @@ class KafkaAccidentTests(unittest.TestCase):
         self.processes["silo"].kill()
         self.stop()
         self.start()
-        self.assertEqual(self.statuses(kept), {"scheduled"})
-        self.assertEqual(self.command("doctor").returncode, 0)
+        assert self.statuses(kept) == {"scheduled"}
+        assert self.command("doctor").returncode == 0
 
     def test_a_start_that_is_too_large_for_the_changelog_fails_its_workflow(self):
         self.configure(CHANGELOG, "max.message.bytes", "20000")
         ids = self.schedule(1, os.urandom(50_000).hex())
         self.wait(lambda: self.statuses(ids) == {"failed"})
-        self.assertIn("max.message.bytes", request(self.gateway, f"/v1/workflows/{ids[0]}")[1])
-        self.assertEqual(self.statuses(self.schedule(4)), {"scheduled"})
+        assert "max.message.bytes" in request(self.gateway, f"/v1/workflows/{ids[0]}")[1]
+        assert self.statuses(self.schedule(4)) == {"scheduled"}
 
     def test_a_fenced_silo_commits_nothing_after_its_transactional_id_expires(self):
-        other = free_address()
-        self.spawn_silo("other", free_address(), other)
+        listen, other = free_addresses(2)
+        self.spawn_silo("other", listen, other)
         self.wait(lambda: request(other, "/health/ready")[0] == 200)
         totals = {key: [] for key in range(6)}
 
@@ -329,9 +301,5 @@ class KafkaAccidentTests(unittest.TestCase):
             add_to_each()
             time.sleep(0.3)
         for replies in totals.values():
-            self.assertEqual(replies, sorted(set(replies)))
-        self.assertIn("INVALID_PRODUCER_ID_MAPPING", (self.folder / "other.log").read_text())
-
-
-if __name__ == "__main__":
-    unittest.main()
+            assert replies == sorted(set(replies))
+        assert "INVALID_PRODUCER_ID_MAPPING" in self.cluster.log("other")

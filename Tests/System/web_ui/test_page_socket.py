@@ -9,16 +9,15 @@ import os
 import pathlib
 import re
 import signal
-import tempfile
-import unittest
 import urllib.parse
 
+import pytest
 import scripted_model
 from axe_playwright_python.sync_playwright import Axe
-from playwright.sync_api import expect, sync_playwright
-from running import ONE_OF_EACH, Cluster, eventually
-from test_page import CHROMIUM
-from test_security import User
+from browsing import BrowserCase
+from channels import key_user
+from playwright.sync_api import expect
+from running import eventually
 
 SCOPES = "workflows:run,workflows:read,workflows:decide"
 # The browser logs these for refused and lost connections, which the tests cause on purpose.
@@ -44,40 +43,26 @@ def words(count):
     return " ".join(f"word{number}" for number in range(count))
 
 
-class PageSocketTests(unittest.TestCase):
+@pytest.mark.slow
+@pytest.mark.cluster(model=scripted_model.Model, agent_files=AGENT_FILES, settings={"gateway.auth.mode": "required"})
+class TestPageSocket(BrowserCase):
     numbers = itertools.count()
 
-    @classmethod
-    def setUpClass(cls):
-        os.environ.update(OPENAI_BASE_URL=scripted_model.serve() + "/v1", OPENAI_API_KEY="none")
-        folder = pathlib.Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
-        (folder / "agents").mkdir()
-        for name, text in AGENT_FILES.items():
-            (folder / "agents" / f"{name}.yaml").write_text(f"name: {name}\n{text}\n")
-        cls.cluster = Cluster(*ONE_OF_EACH, "--set", "gateway.auth.mode=required", cwd=folder)
-        cls.addClassCleanup(cls.cluster.stop)
-        playwright = sync_playwright().start()
-        cls.addClassCleanup(playwright.stop)
-        cls.browser = playwright.chromium.launch(executable_path=CHROMIUM, args=["--no-sandbox"])
-        cls.addClassCleanup(cls.browser.close)
-        expect.set_options(timeout=20_000)
-        cls.addClassCleanup(expect.set_options, timeout=5_000)
-
-    def setUp(self):
-        self.problems, self.sockets = [], []
+    @pytest.fixture(autouse=True)
+    def attach_user(self, attach_browser):
+        self.sockets = []
         self.tenant = f"tenant{next(self.numbers)}"
         self.user = self.new_user()
-
-    def tearDown(self):
-        self.assertEqual([text for text in self.problems if not NETWORK_ERROR.search(text)], [])
+        yield
+        assert [text for text in self.problems if not NETWORK_ERROR.search(text)] == []
 
     def new_user(self, scopes=SCOPES):
-        return User(self.cluster, f"user{next(self.numbers)}", scopes, "--tenant", self.tenant)
+        return key_user(self.cluster, f"user{next(self.numbers)}", scopes, "--tenant", self.tenant)
 
     def open(self, view, key=None, prepare=None, width=1280, scheme="light"):
         """Opens a view on a new device. It has the user's key, unless `key` is another key or empty."""
         context = self.browser.new_context(viewport={"width": width, "height": 900}, color_scheme=scheme)
-        self.addCleanup(context.close)
+        self.cleanup.callback(context.close)
         page = context.new_page()
         page.on("console", lambda entry: self.problems.append(entry.text) if entry.type == "error" else None)
         page.on("pageerror", lambda error: self.problems.append(str(error)))
@@ -95,23 +80,22 @@ class PageSocketTests(unittest.TestCase):
         page.get_by_role("button", name="Send").click()
 
     def subscribe(self, *topics, **more):
-        self.assertEqual(self.user.send("POST", "/v1/me/subscriptions", {"topics": topics, **more})[0], 201)
+        assert self.user.send("POST", "/v1/me/subscriptions", {"topics": topics, **more})[0] == 201
 
     def session(self):
         return self.user.send("GET", "/v1/me")[1]
 
     def stop_gateway(self, page, how):
         """Stops the gateway, which `up` then restarts on the same port."""
-        (pid,) = (pid for name, pid in self.cluster.pids().items() if name.startswith("gateway"))
-        os.kill(pid, how)
+        self.cluster.kill("gateway-1", how)
         expect(page.locator("#connection")).to_contain_text("Reconnecting")
 
     def check_appearance(self, page, name):
         if folder := os.environ.get("SCREENSHOTS"):
             page.screenshot(path=pathlib.Path(folder) / f"{name}.png", full_page=True)
-        self.assertLessEqual(page.evaluate("document.documentElement.scrollWidth - innerWidth"), 0)
+        assert page.evaluate("document.documentElement.scrollWidth - innerWidth") <= 0
         found = Axe().run(page)
-        self.assertEqual(found.violations_count, 0, found.generate_report())
+        assert found.violations_count == 0, found.generate_report()
 
     # Chat
 
@@ -129,7 +113,7 @@ class PageSocketTests(unittest.TestCase):
         # Another user decides, because requesters cannot approve their own requests.
         approver = self.new_user()
         path = f"/v1/approvals/{urllib.parse.quote(approver.send('GET', '/v1/approvals')[1][0]['id'], safe='')}"
-        self.assertEqual(approver.send("POST", path, {"decision": "approve"})[0], 200)
+        assert approver.send("POST", path, {"decision": "approve"})[0] == 200
         for page in [desktop, phone]:
             expect(page.locator(".message")).to_have_text(
                 ["say 2", words(2), "raise devices 200", "Let me see.", "The tool says 200."]
@@ -142,7 +126,7 @@ class PageSocketTests(unittest.TestCase):
     def test_a_team_shows_its_members_and_their_sources(self):
         documents = [{"name": "disk.md", "text": f"# <i>Disks</i>\n\n<b>full</b> {words(40)}"}]
         editor = self.new_user("workflows:manage")
-        self.assertEqual(editor.send("POST", "/v1/knowledge/notes/documents", {"documents": documents})[0], 202)
+        assert editor.send("POST", "/v1/knowledge/notes/documents", {"documents": documents})[0] == 202
         eventually(
             "the document is indexed",
             lambda: "disk.md" in str(editor.send("POST", "/v1/knowledge/notes/search", {"query": "full"})),
@@ -203,7 +187,7 @@ class PageSocketTests(unittest.TestCase):
         }""")
         expect(page.locator(".message")).to_have_text(["say 300", words(300)])
         expect(page.get_by_role("button", name="Send")).to_be_enabled()
-        self.assertFalse(page.evaluate("observer.disconnect(), window.isDoubled"))
+        assert not page.evaluate("observer.disconnect(), window.isDoubled")
         # This message is sent while the gateway is down.
         self.stop_gateway(page, signal.SIGKILL)
         self.say(page, "say 3")
@@ -211,7 +195,7 @@ class PageSocketTests(unittest.TestCase):
         expect(page.locator(".message")).to_have_text(expected)
         (conversation,) = self.session()["conversations"]
         stored = self.user.send("GET", f"/v1/conversations/{conversation['id']}")[1]["messages"]
-        self.assertEqual([message["content"] for message in stored], expected)
+        assert [message["content"] for message in stored] == expected
 
     def test_a_message_is_sent_again_under_its_id_after_close_code_1012(self):
         sent = []
@@ -232,17 +216,17 @@ class PageSocketTests(unittest.TestCase):
         self.say(page, "say 2")
         self.say(page, "say 3")
         expect(page.locator(".message")).to_have_text(["say 2", words(2), "say 3", words(3)])
-        self.assertEqual((len(sent), sent[0]), (3, sent[1]))
+        assert (len(sent), sent[0]) == (3, sent[1])
 
     def test_a_message_over_the_frame_limit_is_refused_and_kept(self):
         page = self.open("agents")
         text = "ééé " * 40_000
         self.say(page, text)
         expect(page.get_by_role("alert").filter(has_text="256 KiB")).to_be_visible()
-        self.assertEqual(page.get_by_label("Message").input_value(), text)
+        assert page.get_by_label("Message").input_value() == text
         self.say(page, "say 2")
         expect(page.locator(".message")).to_have_text(["say 2", words(2)])
-        self.assertEqual(len(self.sockets), 1)
+        assert len(self.sockets) == 1
 
     # Workflows and the inbox
 
@@ -254,7 +238,7 @@ class PageSocketTests(unittest.TestCase):
         expect(page.locator("h1 + .state")).to_have_text("running")
         self.user.send("POST", "/v1/workflows/followed/cancel")
         expect(page.locator("h1 + .state")).to_have_text("cancelled")
-        self.assertEqual(len(self.sockets), 1)
+        assert len(self.sockets) == 1
 
     def test_an_approval_notification_refreshes_the_pending_list(self):
         self.subscribe("approval.*")
@@ -287,7 +271,7 @@ class PageSocketTests(unittest.TestCase):
         expect(titles).to_have_text(latest)
         page.get_by_role("button", name="Mark all as read").click()
         expect(page.locator(".unread")).to_have_count(0)
-        self.assertEqual(self.session()["inbox"]["unread"], 0)
+        assert self.session()["inbox"]["unread"] == 0
 
     def test_subscriptions_are_added_and_deleted(self):
         page = self.open("subscriptions")
@@ -302,7 +286,7 @@ class PageSocketTests(unittest.TestCase):
         page.get_by_role("button", name="Close").click()
         expect(page.get_by_role("list", name="Subscriptions")).to_contain_text("https://example.com/hook")
         expect(page.locator("body")).not_to_contain_text("whsec_")
-        self.assertEqual([one["topics"] for one in self.session()["subscriptions"]], [["memo", "order.*"]])
+        assert [one["topics"] for one in self.session()["subscriptions"]] == [["memo", "order.*"]]
         page.get_by_role("button", name="Delete memo").click()
         expect(page.get_by_text("No subscriptions.")).to_be_visible()
 
@@ -354,7 +338,7 @@ class PageSocketTests(unittest.TestCase):
         page.keyboard.press("Enter")
         expect(page.locator("#connection")).to_have_text("● live")
         expect(page.get_by_text("No subscriptions.")).to_be_visible()
-        self.user.command("keys", "revoke", self.user.id)
+        self.user.revoke()
         page.get_by_role("textbox", name="API key").fill(other.key)
         page.keyboard.press("Enter")
         expect(page.locator("#connection")).to_have_text("● live")
@@ -365,7 +349,7 @@ class PageSocketTests(unittest.TestCase):
         expect(page.locator("#connection")).to_contain_text("does not have the scope")
         attempts = len(self.sockets)
         page.wait_for_timeout(3_000)
-        self.assertEqual(len(self.sockets), attempts)
+        assert len(self.sockets) == attempts
 
     def test_a_proxy_that_blocks_websockets_is_reported(self):
         # The gateway refuses this upgrade, as a proxy would, and still serves HTTP requests.
@@ -391,11 +375,7 @@ class PageSocketTests(unittest.TestCase):
         requests = []
         page.on("request", lambda request: requests.append(request.url))
         page.wait_for_timeout(6_000)
-        self.assertEqual((requests, len(self.sockets)), ([], 1))
+        assert (requests, len(self.sockets)) == ([], 1)
         page.evaluate(SET_HIDDEN, False)
         self.say(page, "say 2")
         expect(page.locator(".message")).to_have_text(["say 100", words(100), "say 2", words(2)])
-
-
-if __name__ == "__main__":
-    unittest.main()

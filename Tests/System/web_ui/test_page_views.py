@@ -5,19 +5,17 @@ Set SCREENSHOTS=FOLDER to save a screenshot of each view.
 
 import base64
 import json
-import os
 import pathlib
 import re
-import tempfile
-import unittest
 
+import pytest
 import scripted_model
 from axe_playwright_python.sync_playwright import Axe
+from browsing import PageCase
 from confluent_kafka import Producer
 from playwright.sync_api import expect
-from running import BINARY, ONE_OF_EACH, Cluster, eventually
+from running import BINARY, eventually
 from shared_kafka import client_settings
-from test_page import PageTestCase
 
 PICTURE = base64.b64decode(
     "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mNk+M9QDwADhgGAWjR9awAAAABJRU5ErkJggg=="
@@ -75,23 +73,16 @@ class ViewModel(scripted_model.Model):
         super().piece(delta, reason)
 
 
-class ViewTestCase(PageTestCase):
-    @classmethod
-    def setUpClass(cls):
-        super().setUpClass()
-        cls.axe = Axe()
-        expect.set_options(timeout=30_000)
-        cls.addClassCleanup(expect.set_options, timeout=5_000)
+class ViewCase(PageCase):
+    axe = Axe()
 
     def check(self, page, name):
         """Checks the accessibility and the width of what the page shows now."""
         expect(page.locator("#connection")).to_have_text("● live")
         self.picture(page, name)
-        self.assertLessEqual(
-            page.evaluate("document.documentElement.scrollWidth - innerWidth"), 0, f"{name} scrolls sideways."
-        )
+        assert page.evaluate("document.documentElement.scrollWidth - innerWidth") <= 0, f"{name} scrolls sideways."
         found = self.axe.run(page)
-        self.assertEqual(found.violations_count, 0, f"{name}: {found.generate_report()}")
+        assert found.violations_count == 0, f"{name}: {found.generate_report()}"
 
     def go(self, page, title):
         page.get_by_role("navigation").get_by_role("link", name=title).click()
@@ -105,12 +96,9 @@ class ViewTestCase(PageTestCase):
         expect(page.get_by_role("dialog")).to_have_count(0)
 
 
-class ViewTests(ViewTestCase):
-    @classmethod
-    def start_cluster(cls):
-        os.environ.update(OPENAI_BASE_URL=scripted_model.serve(ViewModel) + "/v1", OPENAI_API_KEY="none")
-        return Cluster(*ONE_OF_EACH, "--set", "agent.prices=*=300/1200")
-
+@pytest.mark.slow
+@pytest.mark.cluster(model=ViewModel, settings={"agent.prices": "*=300/1200"})
+class TestViews(ViewCase):
     def say(self, page, text):
         expect(page.get_by_role("button", name="Send")).to_be_enabled()
         page.get_by_label("Message", exact=True).fill(text)
@@ -122,7 +110,7 @@ class ViewTests(ViewTestCase):
         producer.flush()
         for scheme, width in [("light", 1280), ("dark", 360), ("dark", 1280), ("light", 360)]:
             page, name = self.open(width, scheme), f"{scheme}-{width}"
-            self.addCleanup(page.context.close)
+            self.cleanup.callback(page.context.close)
             for tour in (
                 self.chat,
                 self.approve,
@@ -154,7 +142,7 @@ class ViewTests(ViewTestCase):
         expect(page.get_by_text("A picture.")).to_be_visible()
         with page.expect_download() as download:
             self.press(page, "dot.png")
-        self.assertEqual(pathlib.Path(download.value.path()).read_bytes(), PICTURE)
+        assert pathlib.Path(download.value.path()).read_bytes() == PICTURE
         self.press(page, "Pause raise")
         self.confirm(page, "Pause")
         expect(page.locator(".state.paused")).to_be_visible()
@@ -193,7 +181,7 @@ class ViewTests(ViewTestCase):
         self.confirm(page, "Replay")
         expect(page.get_by_text(f"added: raise {name}/400")).to_be_visible()
         check("evaluation")
-        self.assertEqual(self.cluster.post(f"/v1/grains/counter/{name}/Read", {}), 150)
+        assert self.cluster.post(f"/v1/grains/counter/{name}/Read", {}) == 150
         self.go(page, "Evaluations")
         expect(page.locator("tbody tr").first).to_contain_text("raise: 1 more")
         check("evaluations")
@@ -268,14 +256,14 @@ class ViewTests(ViewTestCase):
     def test_script_injection_is_harmless(self):
         # The content security policy would hide a mistake in the page's own code, so this test turns it off.
         context = self.browser.new_context(bypass_csp=True)
-        self.addCleanup(context.close)
+        self.cleanup.callback(context.close)
         page, everything = context.new_page(), "\n\n".join(PAYLOADS)
         page.on("request", self.check_host)
         page.on("pageerror", lambda error: self.problems.append(str(error)))
 
         def assert_harmless(evidence="isHacked"):
             expect(page.locator("main")).to_contain_text(evidence)
-            self.assertEqual((page.evaluate(ACTIVE_CONTENT), page.evaluate("window.isHacked")), ([], None))
+            assert (page.evaluate(ACTIVE_CONTENT), page.evaluate("window.isHacked")) == ([], None)
 
         self.show("agents", page)
         for number, payload in enumerate(PAYLOADS, 1):
@@ -311,14 +299,8 @@ class ViewTests(ViewTestCase):
         assert_harmless("Result")
 
 
-class SampleTests(ViewTestCase):
-    @classmethod
-    def start_cluster(cls):
-        for name in ("OPENAI_BASE_URL", "OPENAI_API_KEY"):
-            os.environ.pop(name, None)
-        folder = cls.enterClassContext(tempfile.TemporaryDirectory())
-        return Cluster(binary=str(pathlib.Path(BINARY).with_name("orchestra")), cwd=folder)
-
+@pytest.mark.cluster(binary=pathlib.Path(BINARY).with_name("orchestra"), silos=2, partitions=8, shared=False)
+class TestSample(ViewCase):
     def test_the_sample_survives_a_killed_silo_and_is_forked(self):
         page = self.page
         expect(page.get_by_text("scripted model")).to_be_visible()
@@ -353,7 +335,3 @@ class SampleTests(ViewTestCase):
         with page.expect_response("**/v1/approvals/*") as response:
             self.press(page, "Approve")
         return response.value.status in (200, 409)
-
-
-if __name__ == "__main__":
-    unittest.main()
