@@ -486,9 +486,6 @@ let package = Package(
                 "OrchestraCore", "OrchestraMembership", "OrchestraOwnershipSimulation", "OrchestraSimulation",
                 "OrchestraTestSupport",
             ], path: "Tests/Simulation/Tests", swiftSettings: settings),
-        .testTarget(
-            name: "ClusterTests", dependencies: ["OrchestraHTTPClient", "OrchestraCommand"],
-            exclude: ["ledger.py", "metrics.py", "poison.py"], swiftSettings: settings),
     ],
     swiftLanguageModes: [.v6]
 )

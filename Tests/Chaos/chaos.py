@@ -242,10 +242,10 @@ def check_history(history, outcome):
 
 
 def check_ledger(cluster, outcome, triggers):
-    """Checks the topics with the independent reader in Tests/ClusterTests/ledger.py."""
+    """Checks the topics with the independent reader in Tests/System/cluster/ledger.py."""
     ids = cluster.folder / "accepted.txt"
     ids.write_text("".join(f"{workflow_id}\n" for workflow_id in triggers.accepted.values()))
-    ledger = ROOT / "Tests/ClusterTests/ledger.py"
+    ledger = ROOT / "Tests/System/cluster/ledger.py"
     command = [sys.executable, str(ledger), "--kafka", cluster.kafka, "--registry", cluster.registry]
     done = subprocess.run([*command, "--workflows", str(ids)], capture_output=True, text=True, timeout=900)
     if done.returncode not in (0, 1) or not done.stdout.strip():

@@ -10,7 +10,7 @@ import OrchestraTesting
 import Testing
 
 /// Tests orderly cooperation between several silos in one process, against a real broker and schema registry.
-/// ClusterTests covers process crashes.
+/// The system tests cover process crashes.
 @Suite(.serialized, .timeLimit(.minutes(5))) struct SeveralSilosTests {
     private static let keys = (0..<32).map { "k\($0)" }
 

@@ -5,7 +5,7 @@ import Testing
 @testable import OrchestraCLI
 @testable import OrchestraNode
 
-/// Tests the Prometheus text output. `ClusterTests` also checks it with the official parser.
+/// Tests the Prometheus text output. A system test also checks it with the official parser.
 @Suite struct PrometheusRegistryTests {
     @Test func rendersCountersAndGauges() {
         let registry = PrometheusRegistry()

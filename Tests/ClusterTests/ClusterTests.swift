@@ -1,5 +1,0 @@
-import Testing
-
-/// Tests that run complete clusters of real processes. They run serially, because each needs the whole machine.
-@Suite(.serialized)
-enum ClusterTests {}
