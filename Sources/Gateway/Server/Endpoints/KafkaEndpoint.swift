@@ -62,13 +62,24 @@ struct KafkaEndpoint: Sendable {
         var letters: [(letter: DeadLetter, record: ConsumedRecord)] = []
         for record in try await latest(of: Topics.deadLetters) {
             // Skip a dead letter that cannot be decoded. Operators can inspect it with Kafka tools.
-            guard let value = record.value, let letter = try? await codec.decode(DeadLetter.self, from: value) else {
-                continue
-            }
+            guard let letter = try await deadLetter(in: record) else { continue }
             letters.append((letter, record))
         }
         letters.sort { $0.letter.at > $1.letter.at }
         return .array(letters.map { KafkaEndpoint.json($0.letter, $0.record) })
+    }
+
+    /// Returns the dead letter in a record, or `nil` if the record does not contain one.
+    ///
+    /// - Throws: ``OrchestraError`` with `unavailable` if the schema registry cannot be reached.
+    private func deadLetter(in record: ConsumedRecord) async throws(OrchestraError) -> DeadLetter? {
+        guard let value = record.value else { return nil }
+        do throws(AvroError) {
+            return try await codec.decode(DeadLetter.self, from: value)
+        } catch {
+            guard !error.isRetriable else { throw error.orchestraError }
+            return nil
+        }
     }
 
     private static func json(_ letter: DeadLetter, _ record: ConsumedRecord) -> JSONValue {
@@ -141,7 +152,7 @@ struct KafkaEndpoint: Sendable {
     func replay(partition: Int32, offset: Int64) async throws -> JSONValue {
         let place = TopicPartition(topic: Topics.deadLetters, partition: partition)
         guard let record = try await self.record(at: offset, of: place),
-            let value = record.value, let letter = try? await codec.decode(DeadLetter.self, from: value)
+            let letter = try await deadLetter(in: record)
         else {
             throw Problem(
                 .notFound, "notFound", "There is no dead letter at \(partition)/\(offset).",

@@ -109,6 +109,29 @@ import Testing
         }
     }
 
+    /// An empty list or a 404 would tell an operator that there is no dead letter.
+    @Test func deadLettersAreUnavailableWithoutTheRegistry() async throws {
+        try await withCluster { cluster in
+            let letter = DeadLetter(
+                topic: Topics.agentTasks, partition: 0, offset: 0, code: Topics.failedTaskCode, reason: "",
+                attempts: 1, node: "agent-1", at: .now)
+            let offset = try await cluster.producer.send(
+                ProducerRecord(topic: Topics.deadLetters, partition: 0, key: nil, value: cluster.codec.encode(letter)))
+            let http = HTTPClient()
+            let unreachable = SchemaRegistryClient(.init(url: "http://127.0.0.1:1", maximumAttempts: 1), http: http)
+            let endpoint = KafkaEndpoint(
+                kafka: cluster.kafka, codec: RecordCodec(registry: unreachable), producer: cluster.producer,
+                logger: quiet)
+            let listing = await #expect(throws: OrchestraError.self) { try await endpoint.deadLetters() }
+            #expect((listing?.cause as? AvroError)?.code == .registryUnavailable)
+            let replay = await #expect(throws: OrchestraError.self) {
+                try await endpoint.replay(partition: 0, offset: offset)
+            }
+            #expect((replay?.cause as? AvroError)?.code == .registryUnavailable)
+            await http.close()
+        }
+    }
+
     /// Otherwise the gateway would write its workflows to the other cluster's topics.
     @Test func rejectsTopicsOfAnotherCluster() async throws {
         try await withCluster { cluster in
