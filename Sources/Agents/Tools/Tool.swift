@@ -383,13 +383,7 @@ public struct AgentTool: Sendable {
             try check("effect", of: T.self, is: T.DeclaredEffect.self, expected: Effect.self, schema)
             let bytes = Bytes((arguments.isEmpty ? "{}" : arguments).utf8)
             let tool = try MessageCoding.decode(T.self, from: bytes)
-            // The decoder accepts repeated members and silently picks one. The strict parser does not.
-            let value: JSONValue
-            do throws(JSONParseError) {
-                value = try JSONValue(parsing: bytes)
-            } catch {
-                throw OrchestraError(.invalidArgument, "The arguments are not valid JSON: \(error)")
-            }
+            let value = try parseArguments(bytes)
             if let name = JSONSchema.unknownMember(in: value, of: schema) {
                 throw OrchestraError(.invalidArgument, "The tool \(T.name) has no argument \"\(name)\".")
             }
@@ -433,8 +427,8 @@ public struct AgentTool: Sendable {
         return AgentTool(definition: definition) { text throws(OrchestraError) in
             let bytes = Bytes((text.isEmpty ? "{}" : text).utf8)
             let arguments = try MessageCoding.decode(Arguments.self, from: bytes)
-            if let unknown = (try? JSONValue(parsing: bytes)).flatMap({ JSONSchema.unknownMember(in: $0, of: schema) })
-            {
+            let value = try parseArguments(bytes)
+            if let unknown = JSONSchema.unknownMember(in: value, of: schema) {
                 throw OrchestraError(.invalidArgument, "The tool \(name) has no argument \"\(unknown)\".")
             }
             return Call(
@@ -443,6 +437,15 @@ public struct AgentTool: Sendable {
                     guard let task = context.task else { throw ToolError("The tool \(name) runs only on a worker.") }
                     return try await result(run(arguments, context, task), context)
                 }, reconcile: { _ in .notApplied })
+        }
+    }
+
+    /// Parses arguments strictly, because the decoder accepts repeated members and silently picks one.
+    private static func parseArguments(_ bytes: Bytes) throws(OrchestraError) -> JSONValue {
+        do throws(JSONParseError) {
+            return try JSONValue(parsing: bytes)
+        } catch {
+            throw OrchestraError(.invalidArgument, "The arguments are not valid JSON: \(error)")
         }
     }
 

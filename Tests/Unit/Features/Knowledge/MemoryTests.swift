@@ -42,6 +42,15 @@ import Testing
         #expect(try await !ask(ada, "prompt").contains("cat"))
     }
 
+    @Test func rejectsArgumentsWithARepeatedMember() async throws {
+        let cluster = try await TestCluster(agents: Self.agents, model: Self.model)
+        let ada = try cluster.client(as: Caller(tenant: "acme", user: "ada"))
+        _ = try await ask(ada, #"remember {"text": "Has a cat.", "text": "Has a dog.", "unknown": 1}"#)
+        _ = try await ask(ada, #"remember {"text": "Likes tea."}"#)
+        let memories = try await ada.memories(of: .user).list()
+        #expect(memories.map(\.text) == ["Likes tea."])
+    }
+
     @Test(arguments: ["signal", "note"], [false, true])
     func anotherUsersInstructionsCannotRecallAMemory(channel: String, isOwner: Bool) async throws {
         let pause = Person("pause", group: "staff")
