@@ -146,8 +146,9 @@ extension Payload {
     /// The payload without its first member if that is named `_private`. A model step returns the agent's instructions
     /// in that member, and the user who talks to the agent must not see them.
     var withoutPrivateMember: Payload {
-        guard text.utf8.starts(with: #"{"_private":"#.utf8), case .object(let members)? = try? JSONValue(parsing: text)
-        else { return self }
+        guard text.utf8.starts(with: #"{"_private":"#.utf8) else { return self }
+        // If the text cannot be parsed, the end of the private member is unknown, so all of it is hidden.
+        guard case .object(let members)? = try? JSONValue(parsing: text) else { return .empty }
         return Payload(text: JSONValue.object(Array(members.dropFirst())).jsonText, isJSON: isJSON)
     }
 }
