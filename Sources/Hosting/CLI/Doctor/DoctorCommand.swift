@@ -173,7 +173,12 @@ struct DoctorCommand: ApplicationCommand {
     private static func topics(
         _ configuration: ResolvedConfiguration, _ replication: Replication, _ admin: Admin, _ names: ClusterNames
     ) async -> [Finding] {
-        let counts = (try? await admin.partitionCounts(of: Topics.builtIn, timeout: .seconds(10))) ?? [:]
+        let counts: [String: Int32]
+        do throws(KafkaError) {
+            counts = try await admin.partitionCounts(of: Topics.builtIn, timeout: .seconds(10))
+        } catch {
+            return [Finding(.error, "Cannot list the cluster's topics: \(error.message)", "Run doctor again.")]
+        }
         guard !counts.isEmpty else { return [Finding(.ok, "The first silo will create the cluster's topics.")] }
         let wanted = Int32(configuration[ConfigurationKeys.siloPartitions])
         // Additional partitions do no harm in topics that grains do not consume.
@@ -187,6 +192,7 @@ struct DoctorCommand: ApplicationCommand {
                     .error, "silo.partitions is \(wanted), but \(others.sorted().joined(separator: ", ")).",
                     "Set silo.partitions to the count that the cluster was created with. The count cannot change."))
         }
+        // This user may not be allowed to read the topic's settings. The number of replicas is checked anyway.
         let settings = try? await admin.configuration(
             of: Topics.state, [Topics.minimumReplicasName], timeout: .seconds(10))
         if let risk = Topics.risk(replication, of: Topics.builtIn, settings ?? [:], names: names) {
@@ -197,11 +203,17 @@ struct DoctorCommand: ApplicationCommand {
 
     /// Checks that every worker has a partition of its pool's topic.
     private static func workers(_ admin: Admin, _ names: ClusterNames) async -> [Finding] {
-        let topics = (try? await admin.replication(timeout: .seconds(10)).replicationFactors.keys.sorted()) ?? []
-        let counts = try? await admin.partitionCounts(of: topics.filter(AgentPool.isTaskTopic), timeout: .seconds(10))
+        let counts: [String: Int32]
+        do throws(KafkaError) {
+            let topics = try await admin.replication(timeout: .seconds(10)).replicationFactors.keys.sorted()
+            counts = try await admin.partitionCounts(of: topics.filter(AgentPool.isTaskTopic), timeout: .seconds(10))
+        } catch {
+            return [Finding(.warning, "Cannot list the topics of the pools: \(error.message)", "Run doctor again.")]
+        }
         var findings: [Finding] = []
-        for (topic, count) in (counts ?? [:]).sorted(by: { $0.key < $1.key }) {
+        for (topic, count) in counts.sorted(by: { $0.key < $1.key }) {
             let pool = AgentPool(topic: topic) ?? .default
+            // This check is only advice, so it skips a group that this user cannot describe.
             guard let workers = try? await admin.describeGroup(pool.groupID, timeout: .seconds(10)).members.count,
                 workers > count
             else { continue }
