@@ -134,6 +134,7 @@ package final class Backup {
             min(settings[Topics.minimumCompactionLagName].flatMap { Int64($0) } ?? 0, 3_600_000))
         let start = ContinuousClock.now
         let tombstoneRetention = try Topics.tombstoneRetention(in: settings)
+        var lastError: (any Error)?
         for _ in 0..<Backup.attempts {
             try await copyChangelog(to: offsets(.end, changelog, stableAdmin))
             // A worker commits an offset after Kafka has its task's result, so this must precede the cut.
@@ -144,7 +145,14 @@ package final class Backup {
             }
             let cutAt = ContinuousClock.now
             await pauseSilos(for: Backup.pause)
-            let cut = try? await findCut(changelog, others, until: cutAt + Backup.pause)
+            var cut: (changelog: Offsets, others: Offsets)?
+            do {
+                cut = try await findCut(changelog, others, until: cutAt + Backup.pause)
+                lastError = nil
+            } catch {
+                // The silos must be resumed, and the next attempt may succeed.
+                lastError = error
+            }
             summary.takenAt = .now
             await pauseSilos(for: .zero)
             guard let cut else { continue }
@@ -158,6 +166,7 @@ package final class Backup {
             let isUnchanged = try await offsets(.end, changelog, admin) == cut.changelog
             if isUnchanged || ContinuousClock.now - cutAt < lag / 2 { return (cut.others, completed) }
         }
+        if let lastError { throw lastError }
         throw OrchestraError(
             .unavailable,
             "The cluster kept changing, so no consistent snapshot was found in \(Backup.attempts) attempts.",
@@ -193,6 +202,7 @@ package final class Backup {
 
     private func pauseSilos(for duration: Duration) async {
         let message = SiloMessage.pause(PauseRequest(milliseconds: Int(duration.wholeMilliseconds)))
+        // A pause only makes it likelier that a cut is found, and it ends by itself.
         _ = try? await silos?.handle(message.request(timeLeft: .seconds(1)))
     }
 
