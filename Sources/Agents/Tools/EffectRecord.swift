@@ -1,6 +1,8 @@
 import Foundation
+import Logging
 package import OrchestraCore
 package import OrchestraGrains
+import OrchestraKernel
 package import OrchestraRecords
 import OrchestraWorkflows
 
@@ -366,11 +368,15 @@ struct EffectRun {
         var end = end
         let notifications = context.notifications.take()
         if case .applied(let receipt) = end {
-            // The effect has been applied, so it must be recorded even if its result cannot be stored.
-            let note = "The call succeeded, but its result could not be stored. It begins: "
-            end = .applied(
-                receipt: (try? await context.cluster.blobs.offload(receipt)) ?? note
-                    + receipt.truncated(toBytes: 10_000))
+            do {
+                end = .applied(receipt: try await context.cluster.blobs.offload(receipt))
+            } catch {
+                // The effect has been applied, so it must be recorded even if its result cannot be stored.
+                context.kernel.logger.warning(
+                    "Truncated the result of a tool, because it could not be stored", metadata: ["error": "\(error)"])
+                let note = "The call succeeded, but its result could not be stored. It begins: "
+                end = .applied(receipt: note + receipt.truncated(toBytes: 10_000))
+            }
         }
         let settle = EffectRecord.Settle(
             runner: runner, end: end, notifications: notifications.isEmpty ? nil : notifications)

@@ -111,9 +111,16 @@ final class DiscordAPI: Sendable {
         for attempt in 0..<5 {
             // Back off before each retry.
             try await Task.sleep(for: .milliseconds(500) * attempt)
-            guard let response = try? await http.send(request), response.status < 500, response.status != 429 else {
+            let response: HTTPResponse
+            do throws(HTTPError) {
+                response = try await http.send(request)
+            } catch {
+                try Task.checkCancellation()
+                // The client's message has the URL, whose signature grants access to the file.
+                logger.warning("Could not download an attachment from Discord", metadata: ["error": "\(error.kind)"])
                 continue
             }
+            guard response.status < 500, response.status != 429 else { continue }
             if response.status == 200 { return response.body }
             break
         }

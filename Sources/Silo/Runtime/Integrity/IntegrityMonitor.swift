@@ -94,7 +94,7 @@ package final class IntegrityMonitor: Sendable {
             (manifest, snapshot, found) = try await inspectTopics()
         }
         // The first result includes the registry, so that a gateway is never ready before both have been checked.
-        if status.manifest == nil { try? await checkRegistry(against: manifest) }
+        if status.manifest == nil { await checkRegistryOrLog(against: manifest) }
         update {
             $0.manifest = manifest
             $0.topicDamage = found
@@ -115,6 +115,19 @@ package final class IntegrityMonitor: Sendable {
         var lost: [Int32] = []
         for schema in manifest.schemas.values where try await !registry.contains(schema) { lost.append(schema.id) }
         update { $0.registryDamage = lost.isEmpty ? [] : [.registryReplaced(ids: lost.sorted())] }
+    }
+
+    /// Checks the registry. A failure is only logged, because a node with cached schemas can serve without it.
+    private func checkRegistryOrLog(against manifest: ClusterManifest? = nil) async {
+        do {
+            try await checkRegistry(against: manifest)
+        } catch {
+            // Unlike an outage, rejected credentials disable this check until an operator acts.
+            let isRejected = (error as? OrchestraError)?.code == .badConfiguration
+            logger.log(
+                level: isRejected ? .warning : .debug, "The schema registry could not be checked",
+                metadata: ["error": "\(error)"])
+        }
     }
 
     private func update(_ change: (inout Status) -> Void) {
@@ -144,7 +157,7 @@ package final class IntegrityMonitor: Sendable {
             group.addTask {
                 // The registry has its own loop, so that a slow registry cannot delay the check of the topics.
                 while (try? await Task.sleep(for: IntegrityMonitor.registryInterval)) != nil {
-                    try? await self.checkRegistry()
+                    await self.checkRegistryOrLog()
                 }
             }
             while !Task.isCancelled {
@@ -257,7 +270,11 @@ package final class IntegrityMonitor: Sendable {
             snapshot.topics[Topics.manifest] != nil
         else { return }
         manifest.record(snapshot, inputs: inputs(of: manifest))
-        try? await store.write(manifest)
+        do {
+            try await store.write(manifest)
+        } catch {
+            logger.info("Could not record the final offsets in the manifest", metadata: ["error": "\(error)"])
+        }
     }
 
     /// Checks one partition before it is served, because the periodic check may be seconds old.

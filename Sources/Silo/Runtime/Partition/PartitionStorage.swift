@@ -346,15 +346,21 @@ final class PartitionStorage: PartitionComponent {
         let stored = try await use { store throws(StoreError) in
             try grains.map { grain throws(StoreError) in try store.read(grain) }
         }
-        let decoded = try? await executor.offload { [decoder] in
-            var decoded: [[RestoredItem]] = []
-            for grain in stored { decoded.append(try await decoder.items(of: grain)) }
-            return decoded
+        var decoded: [[RestoredItem]] = []
+        var failure: (any Error)?
+        do {
+            decoded = try await executor.offload { [decoder] in
+                var decoded: [[RestoredItem]] = []
+                for grain in stored { decoded.append(try await decoder.items(of: grain)) }
+                return decoded
+            }
+        } catch {
+            failure = error
         }
         guard partition.isServing, partition.claim == claim, !Task.isCancelled else {
             throw partition.inputError ?? .closed("The partition has stopped serving.")
         }
-        guard let decoded else { throw discard(because: "A list cannot be decoded.") }
+        if let failure { throw discard(because: "A list cannot be decoded: \(failure)") }
         for (grain, items) in zip(grains, decoded) {
             partition.state.load(grain, items)
             didUse(grain)

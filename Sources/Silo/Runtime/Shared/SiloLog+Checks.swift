@@ -41,9 +41,16 @@ extension SiloLog {
     /// Logs a warning for each topic that keeps deleted data for longer than its specification allows.
     func checkPurgeSettings(of topics: [TopicSpecification], _ names: ClusterNames, logger: Logger) async {
         for topic in topics where topic.name != Topics.silos && topic.name != Topics.manifest {
-            guard let actual = try? await configuration(of: topic.name, Topics.purgeSettings),
-                let risk = Topics.purgeRisk(of: topic, actual: actual, names: names)
-            else { continue }
+            let actual: [String: String]
+            do throws(KafkaError) {
+                actual = try await configuration(of: topic.name, Topics.purgeSettings)
+            } catch {
+                logger.info(
+                    "Could not check how long a topic keeps deleted data",
+                    metadata: ["topic": "\(names.kafkaName(of: topic.name))", "error": "\(error)"])
+                continue
+            }
+            guard let risk = Topics.purgeRisk(of: topic, actual: actual, names: names) else { continue }
             logger.warning("\(risk.message)", metadata: ["next": "\(risk.nextStep ?? "")"])
         }
     }
