@@ -168,6 +168,9 @@ package struct ClusterState: Codable, Sendable, Equatable {
             ClusterState.self, from: Data(contentsOf: URL(fileURLWithPath: directory.clusterFile)))
     }
 
+    /// Returns the state of the cluster in a data directory, or `nil` if none is running or it is still starting.
+    package static func ifRunning(on directory: DataDirectory) -> ClusterState? { try? running(on: directory) }
+
     /// Returns the state of the cluster that is running in a data directory.
     ///
     /// - Throws: ``OrchestraError`` with `unavailable` if no cluster is running or the cluster is still starting.

@@ -76,7 +76,7 @@ final class MembershipDriver: @unchecked Sendable {
     /// Processes an input and returns when it has been handled. This applies backpressure to the caller, so inputs are
     /// not queued here.
     func handle(_ input: PeerInput) async {
-        try? await eventLoop.submit { self.process(input) }.get()
+        await eventLoop.runUnlessShutDown { self.process(input) }
     }
 
     func setWeight(_ weight: UInt16) {
@@ -101,12 +101,12 @@ final class MembershipDriver: @unchecked Sendable {
 
     /// Stops the protocol. No directives are executed after this call.
     func stop() async {
-        try? await eventLoop.submit {
+        await eventLoop.runUnlessShutDown {
             self.phase = .stopped
             self.timer?.cancel()
             self.housekeeping?.cancel()
             self.views.finish()
-        }.get()
+        }
     }
 
     func members(cluster: String) async -> ClusterMembers {

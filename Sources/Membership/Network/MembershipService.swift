@@ -80,7 +80,7 @@ package final class MembershipService: Service {
             group.addTask(priority: .high) { [network] in
                 for await input in network.gossip.inputs { await driver.handle(input) }
             }
-            try? await gracefulShutdown()
+            await waitForShutdownOrCancellation()
             if !Task.isCancelled { await driver.leave(timeout: Self.leaveTimeout) }
             await driver.stop()
             group.cancelAll()

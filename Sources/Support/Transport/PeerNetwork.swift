@@ -229,7 +229,7 @@ package final class PeerNetwork: Service {
     /// Listens until the service group shuts down gracefully or the task is cancelled, then closes all connections.
     package func run() async throws {
         try await start()
-        try? await gracefulShutdown()
+        await waitForShutdownOrCancellation()
         await shutDown()
     }
 }

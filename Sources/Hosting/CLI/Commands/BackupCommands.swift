@@ -32,7 +32,7 @@ struct BackupCommand: ApplicationCommand {
     func run(_ application: Orchestra) async throws {
         let configuration = try cluster.options.load(connections.flags)
         let directory = DataDirectory(path: configuration[ConfigurationKeys.dataDirectory])
-        let isRunning = cluster.silo != nil || (try? ClusterState.running(on: directory)) != nil
+        let isRunning = cluster.silo != nil || ClusterState.ifRunning(on: directory) != nil
         let silos = isRunning ? try await cluster.connect() : nil
         guard
             isRunning || configuration.optional(ConfigurationKeys.kafkaBootstrapServers) != nil
@@ -112,7 +112,7 @@ extension ClusterStorage {
         _ body: (ClusterStorage, KafkaConfiguration, SchemaRegistryClient) async throws -> Value
     ) async throws -> Value {
         let context = NodeContext(role: "backup", configuration: configuration, logger: quiet)
-        let running = try? ClusterState.running(on: context.directory)
+        let running = ClusterState.ifRunning(on: context.directory)
         var servers = configuration.optional(ConfigurationKeys.kafkaBootstrapServers) ?? running?.kafka
         var url = configuration.optional(ConfigurationKeys.registryURL) ?? running?.registry
         return try await withThrowingTaskGroup(of: Void.self) { group in

@@ -68,7 +68,7 @@ extension IntegrityMonitor {
     ) async throws -> Value {
         let logger = Logger(label: "recover") { _ in SwiftLogNoOpLogHandler() }
         let context = NodeContext(role: "recover", configuration: configuration, logger: logger)
-        let running = try? ClusterState.running(on: context.directory)
+        let running = ClusterState.ifRunning(on: context.directory)
         var kafka = context.kafka
         if configuration.optional(ConfigurationKeys.kafkaBootstrapServers) == nil, let running {
             kafka.bootstrapServers = running.kafka

@@ -112,7 +112,7 @@ struct SchemasCommand: ParsableCommand {
         private func registryURL(_ configuration: ResolvedConfiguration) -> String {
             let directory = DataDirectory(path: configuration[ConfigurationKeys.dataDirectory])
             return configuration.optional(ConfigurationKeys.registryURL)
-                ?? (try? ClusterState.running(on: directory))?.registry ?? DefaultAddress.registry
+                ?? ClusterState.ifRunning(on: directory)?.registry ?? DefaultAddress.registry
         }
 
         private func register(_ file: String, as subject: String, at registry: SchemaRegistryClient) async throws {

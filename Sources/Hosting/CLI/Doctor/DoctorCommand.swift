@@ -37,7 +37,7 @@ struct DoctorCommand: ApplicationCommand {
         }
         report(Self.machine() + Self.secrets(configuration))
         let http = HTTPClient()
-        let running = try? ClusterState.running(
+        let running = ClusterState.ifRunning(
             on: DataDirectory(path: configuration[ConfigurationKeys.dataDirectory]))
         report(await Self.registry(configuration, running, http))
         report(await Self.kafka(configuration, running))

@@ -64,7 +64,7 @@ final class ClusterSilos: Service, SiloNetwork, GrainCallHandler {
             for await view in self.membership.views { await self.follow(view) }
         }
         // Wait for shutdown, because returning early would stop the service group.
-        try? await gracefulShutdown()
+        await waitForShutdownOrCancellation()
     }
 
     private func follow(_ view: MembershipView) async {

@@ -89,7 +89,7 @@ package final class CallClient: Service, GrainCallHandler {
             return Array(links.byPeer.values)
         }
         for link in first { network.calls.add(link) }
-        try? await gracefulShutdown()
+        await waitForShutdownOrCancellation()
         network.calls.closeInbox()
         let all = links.withLock { Array($0.byPeer.values) }
         await withDiscardingTaskGroup { group in

@@ -81,7 +81,7 @@ final class CallHub: ConnectionUser, @unchecked Sendable {
 
     /// Closes the links and fails their pending calls.
     func closeLinks(_ closing: [CallLink]) async {
-        try? await table.eventLoop.submit {
+        await table.eventLoop.runUnlessShutDown {
             self.processInbox()
             for link in closing {
                 link.close()
@@ -92,7 +92,7 @@ final class CallHub: ConnectionUser, @unchecked Sendable {
                 }
             }
             self.resumeFinished()
-        }.get()
+        }
     }
 
     private func enqueue(_ append: (inout Inbox) -> Bool) -> Bool {
@@ -276,10 +276,10 @@ final class CallHub: ConnectionUser, @unchecked Sendable {
 
     /// Rejects new calls and connections, then waits for the calls in progress, up to the drain timeout.
     func drain() async {
-        try? await table.eventLoop.submit {
+        await table.eventLoop.runUnlessShutDown {
             self.isDraining = true
             for session in self.sessions.values { session.beginDraining() }
-        }.get()
+        }
         if await !work.waitUntilIdle(within: limits.drainTimeout) {
             table.logger.warning(
                 "Shutdown interrupted calls in progress",

@@ -69,7 +69,7 @@ package final class CallServer: Service {
         if ownsNetwork { try await network.start() }
         await withTaskGroup(of: Void.self) { group in
             group.addTask { await self.watchHandlers() }
-            try? await gracefulShutdown()
+            await waitForShutdownOrCancellation()
             group.cancelAll()
         }
         await network.calls.drain()
