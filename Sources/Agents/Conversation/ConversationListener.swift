@@ -231,6 +231,7 @@ struct ConversationListener: Sendable {
     func renewSubscription() async {
         while true {
             do { try await Task.sleep(for: TokenStream.subscriptionTimeout / 4) } catch { return }
+            // The subscription outlasts a failed renewal, and the next round repeats it.
             _ = try? await stream.send(TokenStream.Subscribe())
         }
     }

@@ -61,6 +61,7 @@ struct ConversationTurn {
         try context.setQueryValue(summary, for: ConversationOverview.queryName)
         defer {
             summary.usage = summary.usage + usage
+            // If the summary has grown too large, the overview keeps the earlier one. That must not fail the answer.
             try? context.setQueryValue(summary, for: ConversationOverview.queryName)
         }
         do {

@@ -18,6 +18,7 @@ struct ModelRequester {
 
     /// The context window of the agent's model in tokens, if it is known.
     var window: Int? {
+        // An unknown model is reported when the request is sent.
         (try? context.kernel.model(runner.settings.model)).flatMap { $0.client.contextWindow(of: $0.id) }
     }
 
@@ -117,6 +118,7 @@ struct ModelRequester {
     {
         // Clients subscribe to the outermost conversation, because they do not know its members in advance.
         let subscribed = context.origin.isFollowed == true ? context.conversationID : context.workflowID
+        // Streaming is optional, so a silo that does not answer in time counts as having no subscribers.
         guard let entryIndex,
             let stream = try? context.cluster.acrossTenants.grain(TokenStream.self, key: context.workflowID),
             (try? await context.cluster.acrossTenants.grain(TokenStream.self, key: subscribed)

@@ -145,6 +145,7 @@ final class TokenPublisher: Sendable {
         chunk.text = message.content
         chunk.reasoning = message.reasoning
         chunk.calls = message.toolCalls
+        // If this fails, subscribers receive the response from the transcript.
         _ = try? await stream.send(TokenStream.Append(chunk: chunk), timeout: .milliseconds(500))
     }
 

@@ -39,6 +39,7 @@ package struct UsageLimiter: ModelRequestLimiter {
             // If the server reports no usage, keep the whole reservation, because the request may have cost that much.
             guard let price, let usage else { return }
             for (grain, id) in reservations {
+                // The response is already paid for and must not be lost. If this fails, the reserved amount counts.
                 _ = try? await grain.send(Quota.Settle(id: id, amount: price.cost(of: usage).micros))
             }
         }

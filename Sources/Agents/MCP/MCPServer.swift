@@ -174,6 +174,7 @@ package actor MCPServer {
 
     private func session() async throws(OrchestraError) -> Session {
         while let known = opening {
+            // The caller that started a failed attempt receives its error. This caller makes a new attempt.
             if let session = try? await known.value, !session.connection.isClosed { return session }
             // Another waiting caller may already have started a new session.
             if opening == known { break }

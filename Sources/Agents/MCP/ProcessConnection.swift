@@ -139,6 +139,7 @@ final class ProcessConnection: MCPConnection {
     }
 
     private func handleLine(_ line: String) {
+        // Ignore notifications, and anything else that a server prints to its standard output.
         guard let message = try? JSONValue(parsing: Array(line.utf8)), let id = message["id"] else { return }
         guard let method = message["method"] else {
             if let id = id.integerValue { state.withLock { $0.waiting[id] }?.resolve(.success(message)) }

@@ -164,6 +164,8 @@ final class PoolMember: Sendable {
             group.addTask {
                 await withDiscardingTaskGroup { writes in
                     for result in tasks.map({ runner.execution.interruptedResult($0, reason) }) {
+                        // A write is abandoned only at the timeout below. Its task then counts as a crash and runs
+                        // again.
                         writes.addTask { try? await runner.writer.write(result, letter: nil) }
                     }
                 }
@@ -260,6 +262,7 @@ final class PoolMember: Sendable {
             // If the schema registry is unavailable, this blocks new records. Accepted tasks continue to run.
             let content = try await runner.read(record)
             dispatcher.update {
+                // A record that cannot be decoded is still added, so that it becomes a dead letter.
                 $0.add(record, task: try? content.get(), end: consumer.knownEnd(of: record.topicPartition))
             }
         case .endOfPartition(let partition, let nextOffset):

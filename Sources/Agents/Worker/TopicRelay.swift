@@ -116,6 +116,7 @@ struct TopicRelay: Sendable {
     private func countingCrashes<Value>(_ key: String, _ body: (Int) async -> Value) async -> Value {
         let counter = try? configuration.cluster.grain(CrashCounter.self, key: key)
         let value = await body((try? await counter?.send(CrashCounter.Enter())) ?? 0)
+        // If this fails, the run counts as one crash. Discarding its result would not undo that.
         _ = try? await counter?.send(CrashCounter.Leave())
         return value
     }

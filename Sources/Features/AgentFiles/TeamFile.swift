@@ -109,6 +109,7 @@ struct TeamFile {
     static func checkCycles(among files: [(name: String, root: YAMLValue)]) throws(OrchestraError) {
         var members: [String: [String]] = [:]
         for (name, root) in files where root["team"] != nil {
+            // Only a name can refer to another team, so other entries are skipped.
             members[name] = ((try root["members"]?.list() ?? []) + [root["summarizer"]]).compactMap { try? $0?.text() }
         }
         for (name, root) in files {

@@ -77,6 +77,7 @@ final class PostgresConnection {
             try run("COMMIT")
             return value
         } catch {
+            // A rollback fails if the connection is lost, and the server then rolls back by itself.
             _ = try? run("ROLLBACK")
             throw error
         }

@@ -86,6 +86,7 @@ package final class SessionObserver: WorkflowObserver {
             for await tenant in checks.stream {
                 group.addTask {
                     let start = ContinuousClock.now
+                    // After a failure, the tenant is still assumed to have subscribers, so no notification is lost.
                     guard (try? await cluster.hasCompletionSubscribers(in: tenant)) == false else { return }
                     self.tenants.withLock { $0[tenant]?.noSubscribersUntil = start + SessionObserver.cacheLifetime }
                 }

@@ -171,7 +171,7 @@ public struct UserSession: Sendable {
             }
             try? await Task.sleep(for: .milliseconds(25))
         }
-        // Wait until every silo's cache entry has expired.
+        // Wait until every silo's cache entry has expired. Cancellation ends the wait, but the subscription is stored.
         try? await Task.sleep(for: SessionObserver.cacheLifetime)
         return subscription
     }

@@ -57,6 +57,7 @@ package final class SupervisorLink: Sendable {
             var lines = pending.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
             let rest = lines.removeLast()
             pending = rest.count > Self.longestLine ? [] : Array(rest)
+            // Skip a line that is not a message, such as the end of an overlong line.
             return lines.compactMap { try? JSONDecoder().decode(Message.self, from: Data($0)) }
         }
     }

@@ -13,6 +13,7 @@ struct SeedList: Sendable {
     init(_ configuration: MembershipConfiguration, advertised: HostAndPort) async {
         self.configuration = configuration
         self.advertised = advertised
+        // A node's own name may not resolve yet when it starts. It is then recognised only by that name.
         let resolved = (try? await SeedResolver.resolve(advertised)) ?? []
         own = Set(resolved + [advertised])
     }

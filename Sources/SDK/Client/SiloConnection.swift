@@ -16,6 +16,7 @@ package final class SiloConnection: GrainCallHandler {
         let client = CallClient(network: network, peers: peers, ownsNetwork: true)
         self.client = client
         self.peers = peers
+        // Running fails only if the network cannot listen, and this network does not listen.
         running = Task { try? await client.run() }
     }
 

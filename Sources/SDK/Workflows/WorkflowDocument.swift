@@ -34,6 +34,7 @@ struct WorkflowDocument {
                 omitted = WorkflowDocument.steps(in: elements, before: steps.last)
                 break
             }
+            // Skip an unreadable entry, so that operators can still inspect the rest of the workflow.
             guard let entry = try? JournalEntry(json: element) else { continue }
             if let step = entry.step { steps.append(step) }
             guard let completion = entry.completion else { continue }

@@ -61,6 +61,7 @@ package final class RecordStream: Sendable {
     /// Stops reading. Afterwards the partitions can be opened again.
     package func close() async {
         stream.queue.close()
+        // This fails only if the client is closed, which releases all partitions.
         try? await client.run { [assignment, stream] in assignment.release($0, stream) }
     }
 

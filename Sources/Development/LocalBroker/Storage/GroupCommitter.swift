@@ -197,6 +197,7 @@ final class GroupCommitter {
             for operation in operations { try operation.apply(to: database) }
             try SQLiteStatement("COMMIT", in: database).run()
         } catch {
+            // Report the original error, even if the rollback also fails.
             if database.isInsideTransaction { try? database.execute(sql: "ROLLBACK") }
             throw error
         }

@@ -61,6 +61,7 @@ struct EventEndpoint: Sendable {
                 for (index, (name, answer)) in [("members", reports.members), ("placement", reports.placement)]
                     .enumerated()
                 {
+                    // A report that fails is requested again in the next round, and the stream stays open.
                     guard let answer = try? await answer?.get(), answer.version != sentVersions[index] else { continue }
                     sentVersions[index] = answer.version
                     guard context.isStillAdmitted else { return }

@@ -84,6 +84,7 @@ struct WorkflowAdmission: Sendable {
         for _ in 0..<8 {
             guard let dot = parent.lastIndex(of: "."), Int(parent[parent.index(after: dot)...]) != nil else { return }
             parent = parent[..<dot]
+            // A parent whose silo does not answer counts as absent, because triggers are accepted while silos are down.
             guard (try? await calls.status(of: String(parent), timeout: limits.keyCheckTimeout)) != nil else {
                 continue
             }
@@ -95,6 +96,7 @@ struct WorkflowAdmission: Sendable {
 
     /// Rejects a conversation with too many messages before they are decoded, also inside a schedule.
     private static func checkHistory(of name: String, _ input: Payload) throws(OrchestraError) {
+        // The workflow's own check rejects an input that is not valid JSON.
         guard [Conversation.name, Schedule.name].contains(name), let json = try? JSONValue(parsing: input.text) else {
             return
         }

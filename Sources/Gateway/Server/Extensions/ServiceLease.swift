@@ -48,7 +48,7 @@ extension GatewayContext {
             }
             let wasCurrent = leadership.isCurrent
             leadership.deadline.withLock { $0 = .now }
-            // The release has its own task, because this task may be cancelled.
+            // The release has its own task, because this task may be cancelled. If it fails, the lease expires.
             await Task { _ = try? await lease.send(ServiceLease.Release(claim: claim), timeout: .seconds(1)) }.value
             try Task.checkCancellation()
             // A service can notice that the lease has expired, and end, before it is cancelled.

@@ -78,6 +78,7 @@ extension GrainReference<WebhookReceipt> {
                 _ = try await send(WebhookReceipt.Finish(response: isHandled ? .init(response) : nil))
                 return response
             } catch {
+                // Release the reservation for the sender's retry. If this fails, the reservation expires.
                 _ = try? await send(WebhookReceipt.Finish())
                 throw error
             }

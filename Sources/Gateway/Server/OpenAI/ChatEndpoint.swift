@@ -133,6 +133,7 @@ struct ChatEndpoint: Sendable {
     private func abandon(_ run: Run) async {
         // Without an idempotency key, a retry cannot get this completion. Cancel it to avoid further model costs.
         guard !run.isIdempotent else { return }
+        // If this fails, the workflow runs to its end. There is no client left to tell.
         _ = try? await calls.cancel(run.id, timeout: .seconds(5))
     }
 

@@ -82,6 +82,7 @@ final class SocketConnection: Sendable {
             case .stream(let data, let stream): return try await open(stream, id: id, result: data)
             }
         } catch {
+            // Sending fails only if the connection has ended, which also ends the receive loop.
             try? await send("error", id, [("error", describe(error))])
         }
         return nil

@@ -86,6 +86,7 @@ struct ChatCommand: ApplicationCommand {
                 Console.printError("error: \(error.message)")
             }
         }
+        // The usage is only a closing remark, so a failure to read it does not fail the chat.
         guard isTerminal, let usage = try? await client.transcript(in: id).usage, usage.totalTokens > 0 else { return }
         let price = usage.cost.map { ", \($0) spent" } ?? ""
         Console.printError("\n\(usage.inputTokens) input tokens, \(usage.outputTokens) output tokens\(price).")

@@ -239,6 +239,7 @@ struct ExportWorkflow: AsyncParsableCommand {
 extension Console {
     /// Writes a file that only its owner can read.
     fileprivate static func writePrivateFile(_ text: String, to path: String) throws(OrchestraError) {
+        // If this fails, creating the file fails too, and that is reported.
         try? FileManager.default.createDirectory(
             at: URL(filePath: path).deletingLastPathComponent(), withIntermediateDirectories: true)
         guard

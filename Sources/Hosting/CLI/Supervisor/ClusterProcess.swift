@@ -63,6 +63,7 @@ final class ClusterProcess {
             group.cancelAll()
             return outcome
         }
+        // A leftover file is harmless, because commands use it only while the directory is locked.
         try? FileManager.default.removeItem(atPath: directory.clusterFile)
         if case .startFailed(let name, let failure) = outcome { throw startError(name, failure) }
     }

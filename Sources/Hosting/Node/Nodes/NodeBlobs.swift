@@ -44,6 +44,7 @@ struct BlobService: Service, CustomStringConvertible {
 
     func run() async throws {
         guard let store = cluster.blobStore else { return try await gracefulShutdown() }
+        // Reporting throws only when it is cancelled, which is how this service stops.
         try? await cancelWhenGracefulShutdown {
             async let _ = silo?.run(logger: context.logger("blobs"))
             try await BlobStoreRegistry.report(store, of: context.nodeID, to: cluster)

@@ -15,6 +15,7 @@ enum NodeGeneration {
     static func next(of nodeID: String, in directory: DataDirectory, now: Timestamp) throws(OrchestraError) -> Int64 {
         try directory.make(directory.nodeDirectory)
         let path = "\(directory.nodeDirectory)/\(nodeID).generation"
+        // The file is missing at the first start. Without a readable file, the clock alone decides.
         let stored = (try? String(contentsOfFile: path, encoding: .utf8)).flatMap {
             Int64($0.trimmingCharacters(in: .whitespacesAndNewlines))
         }

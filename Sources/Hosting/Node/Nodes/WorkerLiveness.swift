@@ -18,6 +18,7 @@ actor WorkerLiveness {
     func isAlive(_ worker: String, startTime: Int64) async -> Bool? {
         if expiry <= .now {
             expiry = .now + WorkerLiveness.cacheLifetime
+            // If the members are unavailable, the previous list stays in use.
             if let current = try? await membership.members().members {
                 members = Dictionary(current.map { ($0.id, $0) }) { $0.generation > $1.generation ? $0 : $1 }
             }

@@ -163,6 +163,8 @@ extension WorkflowGrain {
 
 extension WorkflowState {
     /// The name of the user for whom the workflow's steps run now.
+    ///
+    /// It is only displayed. Access checks decode the identity themselves, and fail if they cannot.
     var requester: String? { (try? Caller(encoded: caller ?? owner))?.user }
 
     /// Returns the decisions that the current run inherited from a reset or a fork.

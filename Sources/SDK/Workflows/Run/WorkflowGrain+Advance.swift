@@ -147,6 +147,7 @@ extension WorkflowGrain {
         for completion in recorded.lazy.compactMap(\.completion) {
             guard let step = pendingSteps.remove(named: completion.step) else { continue }
             trace(step, error: completion.failure?.code, turn)
+            // A step that has failed has no decision to announce.
             if step.kind == .approval, let decision: Approval = try? completion.decoded() {
                 try notify(.decided(decision), of: step, &turn)
             }

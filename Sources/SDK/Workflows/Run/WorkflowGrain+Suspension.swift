@@ -51,6 +51,7 @@ extension WorkflowGrain {
     }
 
     private func freesStorage(_ turn: Turn) -> Bool {
+        // A workflow whose input cannot be read is not exempt from the quota.
         guard let function = turn.workflows.latest(state.workflow), function.mayFreeStorage,
             case .started(let input, _)? = try? entry(state.execution.firstEntry, turn)
         else { return false }

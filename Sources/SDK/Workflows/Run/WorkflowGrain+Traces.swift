@@ -27,6 +27,7 @@ extension WorkflowGrain {
 
     /// Records the span of a step that has ended. A retried turn records it again with the same id.
     func trace(_ step: PendingStep, error: String?, _ turn: Turn) {
+        // Tracing must not fail a turn, so a request that cannot be read has no span.
         guard let sink = turn.workflows.spans, let parentSpan,
             let request = try? stepRequest(of: step, turn)
         else { return }

@@ -333,6 +333,7 @@ package struct GrainJob: Sendable {
             calls: calls, lists: lists, sequence: constants.sequence, inputIndex: verdicts.count)
         turn.identity = input.caller
         if case .timer(let due) = input.source {
+            // The silo encoded this caller itself when the timer was set, so it can be decoded.
             turn.identity = (try? Caller(encoded: timers.first { $0.name == due.name }?.caller)) ?? .anonymous
         }
         return turn

@@ -141,6 +141,7 @@ final class PartitionStorage: PartitionComponent {
     /// Writes the waiting changes and closes the store. A damaged store is deleted.
     func close() async {
         guard let directory else { return }
+        // Changes that cannot be written are still in the changelog, from which the next restore reads them.
         try? await flush()
         await gate.enter {
             let isDamaged = damage != nil

@@ -26,6 +26,7 @@ extension Silo {
             }
             for silo in others {
                 group.addTask {
+                    // The partitions of a silo that fails are missing from the result, which marks it as incomplete.
                     guard let reply = try? await self.network?.send(query, to: silo) else { return nil }
                     return try? MessageCoding.decode(FoundGrains.self, from: reply.payload)
                 }

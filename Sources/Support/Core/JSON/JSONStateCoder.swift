@@ -52,6 +52,7 @@ package final class JSONStateCoder<G: Codable & Sendable>: Sendable {
     private func hasUnknown(_ text: Bytes) -> Bool {
         let finding = known.withLock { $0 }.finding(in: text)
         guard finding == .unseen else { return finding == .unknown }
+        // Decoding is needed only for its side effect, which records the members that the type knows.
         _ = try? decodeWithInitial(text)
         return known.withLock { $0 }.finding(in: text) == .unknown
     }

@@ -159,6 +159,7 @@ private struct SampleObject<Key: CodingKey>: KeyedDecodingContainerProtocol {
     }
 
     func decodeIfPresent<Value: Decodable>(_ type: Value.Type, forKey key: Key) throws -> Value? {
+        // Decoding only records the member's schema. An optional member needs no valid sample.
         _ = try? decoder.decode(type, notes(key, isRequired: false))
         return nil
     }
