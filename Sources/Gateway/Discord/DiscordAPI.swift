@@ -57,7 +57,7 @@ final class DiscordAPI: Sendable {
         var request = makeRequest(route, arguments, body: body, isAuthorized: !isInteraction)
         if deadline != nil { request.timeout = .seconds(2) }
         return try await resources.ticket(for: resource).run {
-            var backoff = Duration.milliseconds(250)
+            var backoff = Backoff(minimum: .milliseconds(250), maximum: .seconds(30))
             while true {
                 if let deadline, let end = limits.withLock({ $0.blockEnd(of: route, resource: resource) }),
                     end > deadline
@@ -86,13 +86,12 @@ final class DiscordAPI: Sendable {
                     // The client's message has the URL, which can contain the token of an interaction.
                     failure = isInteraction ? "\(error.kind)" : error.message
                 }
-                if let deadline, .now + backoff > deadline {
+                let delay = backoff.next()
+                if let deadline, .now + delay > deadline {
                     throw Refusal(route: route, status: 503, message: failure)
                 }
                 logger.warning("Retrying a request to Discord", metadata: ["route": "\(route)", "error": "\(failure)"])
-                // Back off before the retry.
-                try await Task.sleep(for: backoff)
-                backoff = min(backoff * 2, .seconds(30))
+                try await Task.sleep(for: delay)
             }
         }
     }

@@ -72,8 +72,8 @@ final class DiscordConnection: Sendable {
                 return state.failures
             }
             if failures > DiscordConnection.maximumResumeAttempts { discardSession() }
-            // Exponential backoff, up to about a minute.
-            try await Task.sleep(for: .milliseconds(125) * (1 << min(failures, 9)))
+            var backoff = Backoff(minimum: .milliseconds(125), maximum: .seconds(64), failures: failures)
+            try await Task.sleep(for: backoff.next())
         }
     }
 

@@ -64,8 +64,10 @@ package struct CircuitBreaker: Sendable {
                 history.lastCrash = loss
             }
             if history.crashes >= CircuitBreaker.crashLimit {
-                let time = CircuitBreaker.firstOpenTime * (1 << min(history.crashes - CircuitBreaker.crashLimit, 10))
-                history.openUntil = latest + min(time, CircuitBreaker.longestOpenTime)
+                var backoff = Backoff(
+                    minimum: CircuitBreaker.firstOpenTime, maximum: CircuitBreaker.longestOpenTime,
+                    failures: history.crashes - CircuitBreaker.crashLimit)
+                history.openUntil = latest + backoff.next()
             }
             histories[circuit] = history
         }
