@@ -43,12 +43,12 @@ final class MemberListeners {
             }
         case .ended:
             guard let task = running.removeValue(forKey: member.workflowID) else { return }
-            await withTaskGroup(of: Void.self) { group in
-                group.addTask { await task.value }
-                group.addTask { try? await Task.sleep(for: MemberListeners.drainTimeout) }
-                await group.next()
-                task.cancel()
-                group.cancelAll()
+            await withTimeout(MemberListeners.drainTimeout) {
+                await withTaskCancellationHandler {
+                    await task.value
+                } onCancel: {
+                    task.cancel()
+                }
             }
         case .started, .answered: break
         }

@@ -45,16 +45,12 @@ final class ProcessConnection: MCPConnection {
         let wait = OneShot<Result<JSONValue, OrchestraError>>()
         let id = try begin(wait)
         lines.continuation.yield(message.json(id: id).jsonText + "\n")
-        let alarm = Task {
-            try await Task.sleep(for: time)
-            wait.resolve(
-                .failure(OrchestraError(.outcomeUnknown, "The MCP server \(name) did not respond within \(time).")))
-        }
-        defer { alarm.cancel() }
         let cancelled = OrchestraError(.outcomeUnknown, "The request to the MCP server \(name) was cancelled.")
-        let answer = await wait.value(ifCancelled: .failure(cancelled))
+        let answer = await withTimeout(time) { await wait.value(ifCancelled: .failure(cancelled)) }
         _ = state.withLock { $0.waiting.removeValue(forKey: id) }
-        return try answer.get()
+        if let answer { return try answer.get() }
+        guard !Task.isCancelled else { throw cancelled }
+        throw OrchestraError(.outcomeUnknown, "The MCP server \(name) did not respond within \(time).")
     }
 
     private func begin(_ wait: OneShot<Result<JSONValue, OrchestraError>>) throws(OrchestraError) -> Int {

@@ -116,39 +116,39 @@ package final class AgentWorker: Service {
     }
 
     private func register<R: AvroRecord>(_ type: R.Type, _ topic: String) async throws {
-        var backoff = Backoff()
-        while true {
-            do {
-                return try await codec.register(type, subject: "\(topic)-value")
-            } catch {
-                // Do not use `catch where` here. With a typed throw in a generic function, it crashes Swift 6.3.1.
-                guard error.code == .unavailable else { throw error }
-                logger.info("Waiting for the schema registry", metadata: ["error": "\(error)"])
-                try await backoff.wait()
-            }
+        try await retry(ifCancelled: TaskAbandoned()) { () async throws -> Void in
+            try await codec.register(type, subject: "\(topic)-value")
+        } delay: { error, backoff in
+            guard (error as? OrchestraError)?.code == .unavailable else { return nil }
+            logger.info("Waiting for the schema registry", metadata: ["error": "\(error)"])
+            return backoff.nextWithJitter()
         }
     }
 
     private func partitionCounts(_ admin: Admin) async throws -> [String: Int32] {
         let topics = [configuration.pool.topic, configuration.resultsTopic, configuration.deadLettersTopic]
-        var backoff = Backoff()
-        while true {
-            do {
-                let counts = try await admin.partitionCounts(of: topics, timeout: .seconds(5))
-                if topics.allSatisfy({ counts[$0, default: 0] > 0 }) {
-                    try await ClusterMark.check(configuration.kafka, logger: logger)
-                    return counts
-                }
-                let missing = topics.filter { counts[$0] == nil }.joined(separator: ", ")
-                logger.info("Waiting for topics", metadata: ["missing": "\(missing)"])
-            } catch let error as OrchestraError {
-                throw error
-            } catch {
+        return try await retry(ifCancelled: TaskAbandoned()) { () async throws -> [String: Int32] in
+            let counts = try await admin.partitionCounts(of: topics, timeout: .seconds(5))
+            let missing = topics.filter { counts[$0, default: 0] <= 0 }
+            guard missing.isEmpty else { throw MissingTopics(names: missing) }
+            try await ClusterMark.check(configuration.kafka, logger: logger)
+            return counts
+        } delay: { error, backoff in
+            switch error {
+            case is OrchestraError: return nil
+            case let missing as MissingTopics:
+                logger.info("Waiting for topics", metadata: ["missing": "\(missing.names.joined(separator: ", "))"])
+            default:
                 logger.log(
                     level: (error as? KafkaError)?.level(.info) ?? .info, "Waiting for the broker",
                     metadata: ["error": "\(error)"])
             }
-            try await backoff.wait()
+            return backoff.nextWithJitter()
         }
     }
+}
+
+/// The topics of a worker that do not exist yet.
+private struct MissingTopics: Error {
+    var names: [String]
 }

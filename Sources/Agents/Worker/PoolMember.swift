@@ -160,19 +160,13 @@ final class PoolMember: Sendable {
         logger.warning(
             "Tasks did not finish within agent.drain.timeout and will run again", metadata: ["count": "\(tasks.count)"])
         let reason = "The worker \(configuration.nodeID) stopped before the attempt had finished."
-        await withTaskGroup(of: Void.self) { [runner] group in
-            group.addTask {
-                await withDiscardingTaskGroup { writes in
-                    for result in tasks.map({ runner.execution.interruptedResult($0, reason) }) {
-                        // A write is abandoned only at the timeout below. Its task then counts as a crash and runs
-                        // again.
-                        writes.addTask { try? await runner.writer.write(result, letter: nil) }
-                    }
+        await withTimeout(PoolMember.leaveTimeout) { [runner] in
+            await withDiscardingTaskGroup { writes in
+                for result in tasks.map({ runner.execution.interruptedResult($0, reason) }) {
+                    // A write is abandoned only at the timeout. Its task then counts as a crash and runs again.
+                    writes.addTask { try? await runner.writer.write(result, letter: nil) }
                 }
             }
-            group.addTask { try? await Task.sleep(for: PoolMember.leaveTimeout) }
-            await group.next()
-            group.cancelAll()
         }
     }
 

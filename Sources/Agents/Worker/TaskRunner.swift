@@ -121,22 +121,21 @@ struct TaskRunner: Sendable {
     ///
     /// - Returns: The task, or the reason why the record is not a valid task.
     func read(_ record: ConsumedRecord) async throws(TaskAbandoned) -> Result<AgentTask, AvroError> {
-        var backoff = Backoff()
-        while true {
-            do throws(AvroError) {
-                let task = try await decode(record)
-                guard record.key?.elementsEqual(task.workflowId.utf8) == true else {
-                    throw AvroError(
-                        .malformed, "The record's key does not match its workflowId \"\(task.workflowId)\".")
-                }
-                return .success(task)
-            } catch  where error.isRetriable {
+        do throws(AvroError) {
+            let task = try await retry { () async throws(AvroError) -> AgentTask in
+                try await decode(record)
+            } delay: { error, backoff in
+                guard error.isRetriable else { return nil }
                 logger.warning("Schema registry is unavailable, delaying the task", metadata: ["error": "\(error)"])
-                try await backoff.wait()
-            } catch {
-                guard !Task.isCancelled else { throw TaskAbandoned() }
-                return .failure(error)
+                return backoff.nextWithJitter()
             }
+            guard record.key?.elementsEqual(task.workflowId.utf8) == true else {
+                throw AvroError(.malformed, "The record's key does not match its workflowId \"\(task.workflowId)\".")
+            }
+            return .success(task)
+        } catch {
+            guard !Task.isCancelled else { throw TaskAbandoned() }
+            return .failure(error)
         }
     }
 
@@ -202,6 +201,6 @@ extension TaskAbandoned {
 extension Backoff {
     /// Sleeps until the next attempt of an operation that is retried indefinitely.
     mutating func wait() async throws(TaskAbandoned) {
-        try await TaskAbandoned.sleep(for: next(fraction: .random(in: 0...1)))
+        try await TaskAbandoned.sleep(for: nextWithJitter())
     }
 }

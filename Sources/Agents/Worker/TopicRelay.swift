@@ -124,21 +124,17 @@ struct TopicRelay: Sendable {
     private func deliver(_ plan: Plan) async throws(TaskAbandoned) {
         let cluster = configuration.cluster.acting(as: configuration.serviceIdentity, in: nil)
         for delivery in plan.deliveries {
-            var backoff = Backoff()
-            while true {
-                do {
-                    try await delivery.get()?(cluster)
-                    break
-                } catch {
-                    guard !Task.isCancelled else { throw TaskAbandoned() }
-                    guard case .success = delivery, let code = (error as? OrchestraError)?.code,
-                        TopicRelay.transientErrors.contains(code)
-                    else {
-                        try await reject(plan.record, error)
-                        break
-                    }
-                    try await backoff.wait()
+            do {
+                guard let send = try delivery.get() else { continue }
+                try await retry {
+                    try await send(cluster)
+                } delay: { error, backoff in
+                    guard let code = (error as? OrchestraError)?.code else { return nil }
+                    return TopicRelay.transientErrors.contains(code) ? backoff.nextWithJitter() : nil
                 }
+            } catch {
+                guard !Task.isCancelled else { throw TaskAbandoned() }
+                try await reject(plan.record, error)
             }
         }
     }

@@ -40,15 +40,12 @@ struct SeedList: Sendable {
     }
 
     private func addresses(of name: HostAndPort, logger: Logger) async throws -> [HostAndPort] {
-        var backoff = Backoff()
-        while true {
-            do {
-                return try await SeedResolver.resolve(name)
-            } catch {
-                logger.notice(
-                    "Waiting for a seed's DNS name to resolve", metadata: ["name": "\(name)", "reason": "\(error)"])
-            }
-            try await Task.sleep(for: backoff.next())
+        try await retry { () async throws -> [HostAndPort] in
+            try await SeedResolver.resolve(name)
+        } delay: { error, backoff in
+            logger.notice(
+                "Waiting for a seed's DNS name to resolve", metadata: ["name": "\(name)", "reason": "\(error)"])
+            return backoff.next()
         }
     }
 

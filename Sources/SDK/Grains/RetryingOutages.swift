@@ -9,17 +9,16 @@ import OrchestraCore
 /// - Returns: The operation's result.
 /// - Throws: Any other error of the operation, or `CancellationError` if the task is cancelled.
 public func retryingOutages<Value>(_ operation: () async throws -> Value) async throws -> Value {
-    var backoff = Backoff(maximum: .seconds(1))
-    while true {
+    var start = ContinuousClock.now
+    return try await retry(Backoff(maximum: .seconds(1))) { () async throws -> Value in
         try Task.checkCancellation()
-        let start = ContinuousClock.now
-        do {
-            return try await operation()
-        } catch let error as OrchestraError
-            where error.isUnanswered || [.outcomeUnknown, .circuitOpen].contains(error.code)
-        {
-            // The delay counts from the start of the attempt, so a long poll that has timed out is repeated at once.
-            try await Task.sleep(until: start + backoff.next(fraction: .random(in: 0...1)))
-        }
+        start = .now
+        return try await operation()
+    } delay: { error, backoff in
+        guard let error = error as? OrchestraError,
+            error.isUnanswered || [.outcomeUnknown, .circuitOpen].contains(error.code)
+        else { return nil }
+        // The delay counts from the start of the attempt, so a long poll that has timed out is repeated at once.
+        return max(backoff.nextWithJitter() - start.duration(to: .now), .zero)
     }
 }

@@ -5,6 +5,14 @@ import OrchestraHTTPClient
 
 /// A blob store in a bucket of Amazon S3 or a compatible server. libcurl signs the requests.
 package struct S3BlobStore: BlobStore {
+    /// The failure of one attempt at a request.
+    private struct Failure: Error {
+        var reason: String
+        var isTransient: Bool
+    }
+
+    private static let maximumRetries = 2
+
     /// The URL that a key is appended to. It ends with a slash.
     private let base: String
     private let signature: HTTPRequest.AWSSignature?
@@ -52,28 +60,32 @@ package struct S3BlobStore: BlobStore {
         if method == "PUT" { request.headers.append(("Content-Type", "application/octet-stream")) }
         if let sessionToken { request.headers.append(("x-amz-security-token", sessionToken)) }
         request.awsSignature = signature
-        var backoff = Backoff(minimum: .milliseconds(200), maximum: .seconds(2))
-        var attempt = 0
-        while true {
-            attempt += 1
-            let (reason, isTransient): (String, Bool)
-            do throws(HTTPError) {
-                let response = try await http.send(request)
-                if (200..<300).contains(response.status) { return response.body }
-                let text = String(decoding: response.body.prefix(2_000), as: UTF8.self)
-                let code = text.firstMatch(of: /<Code>(\w+)<\/Code>/).map { String($0.1) }
-                if response.status == 404, method != "PUT", code != "NoSuchBucket" { return nil }
-                reason = "status \(response.status)\(code.map { " (\($0))" } ?? "")"
-                isTransient = response.status >= 500
-            } catch {
-                reason = error.message
-                isTransient = error.isRetriable
+        let backoff = Backoff(minimum: .milliseconds(200), maximum: .seconds(2))
+        do throws(Failure) {
+            return try await retry(backoff) { () async throws(Failure) -> [UInt8]? in
+                try await attempt(request, method: method)
+            } delay: { failure, backoff in
+                failure.isTransient && backoff.failures < S3BlobStore.maximumRetries ? backoff.next() : nil
             }
-            guard isTransient, attempt < 3, (try? await Task.sleep(for: backoff.next())) != nil else {
-                throw OrchestraError(
-                    .unavailable, "A \(method) request to the blob store at \(self) failed: \(reason)",
-                    nextStep: "Check that the bucket exists, and check blobs.url and the blobs.s3.* settings.")
-            }
+        } catch {
+            throw OrchestraError(
+                .unavailable, "A \(method) request to the blob store at \(self) failed: \(error.reason)",
+                nextStep: "Check that the bucket exists, and check blobs.url and the blobs.s3.* settings.")
         }
+    }
+
+    private func attempt(_ request: HTTPRequest, method: String) async throws(Failure) -> [UInt8]? {
+        let response: HTTPResponse
+        do throws(HTTPError) {
+            response = try await http.send(request)
+        } catch {
+            throw Failure(reason: error.message, isTransient: error.isRetriable)
+        }
+        if (200..<300).contains(response.status) { return response.body }
+        let text = String(decoding: response.body.prefix(2_000), as: UTF8.self)
+        let code = text.firstMatch(of: /<Code>(\w+)<\/Code>/).map { String($0.1) }
+        if response.status == 404, method != "PUT", code != "NoSuchBucket" { return nil }
+        throw Failure(
+            reason: "status \(response.status)\(code.map { " (\($0))" } ?? "")", isTransient: response.status >= 500)
     }
 }

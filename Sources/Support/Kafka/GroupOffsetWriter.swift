@@ -45,16 +45,7 @@ package final class GroupOffsetWriter: Sendable {
     package func commit(_ offsets: [TopicPartition: Int64], timeout: Duration) async throws(KafkaError) {
         guard !offsets.isEmpty else { return }
         let commit = try OffsetCommit(offsets, client: client)
-        let outcome = await withTaskGroup(of: Result<Void, KafkaError>?.self) { group in
-            group.addTask { await commit.outcome() }
-            group.addTask {
-                // The sleep is cancelled when the response arrives.
-                try? await Task.sleep(for: timeout)
-                return nil
-            }
-            defer { group.cancelAll() }
-            return await group.next() ?? nil
-        }
+        let outcome = await withTimeout(timeout) { await commit.outcome() }
         guard let outcome else {
             throw Task.isCancelled ? .closed(client.name) : commit.error(RD_KAFKA_RESP_ERR__TIMED_OUT)
         }

@@ -90,11 +90,6 @@ package final class ConcurrencyLimiter: Sendable {
             return state.count == 0
         }
         guard !isIdle else { return true }
-        let timer = Task {
-            try await Task.sleep(for: timeout)
-            wait.resolve(false)
-        }
-        defer { timer.cancel() }
-        return await wait.value(ifCancelled: false)
+        return await withTimeout(timeout) { await wait.value(ifCancelled: false) } ?? false
     }
 }

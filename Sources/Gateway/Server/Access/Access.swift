@@ -138,9 +138,8 @@ package final class Access: Sendable {
     func follow(_ cluster: OrchestraClient, logger: Logger) async throws {
         let grain = try cluster.grain(AccessKeys.self, key: AccessKeys.key)
         var version: UInt64?
-        var backoff = Backoff(maximum: .seconds(1))
         while !Task.isCancelled {
-            do throws(OrchestraError) {
+            try await retry(Backoff(maximum: .seconds(1))) { () async throws -> Void in
                 let (list, newVersion) = try await grain.query(
                     AccessKeys.List(), timeout: .seconds(30), newerThan: version)
                 let known = Dictionary(list.map { ($0.id, $0) }, uniquingKeysWith: { first, _ in first })
@@ -149,11 +148,10 @@ package final class Access: Sendable {
                     logger.warning("No API keys exist yet. Create one with `keys create NAME --scopes SCOPES`")
                 }
                 version = newVersion
-                backoff = Backoff(maximum: .seconds(1))
-            } catch {
-                // The long poll timed out because the keys did not change.
-                if error.code == .deadlineExceeded, version != nil { continue }
-                try await Task.sleep(for: backoff.next())
+            } delay: { error, backoff in
+                // The long poll times out if the keys do not change.
+                let isUnchanged = (error as? OrchestraError)?.code == .deadlineExceeded && version != nil
+                return isUnchanged ? Duration.zero : backoff.next()
             }
         }
     }

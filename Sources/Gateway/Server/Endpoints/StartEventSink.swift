@@ -165,19 +165,15 @@ package final class KafkaStartEventSink: StartEventSink {
     ///
     /// - Throws: The registry's error if it rejects the schema.
     private func registerSchema() async throws {
-        var backoff = Backoff(maximum: .seconds(2))
-        while true {
-            do {
-                try await codec.register(
-                    WorkflowStartEvent.self, subject: "\(Topics.workflowStartEvents)-value")
-                state.withLock { $0.schemaProblem = nil }
-                return
-            } catch let error as OrchestraError where error.code == .unavailable {
-                state.withLock { $0.schemaProblem = "the schema registry cannot be reached: \(error.message)" }
-                logger.warning("Cannot reach the schema registry", metadata: ["error": "\(error)"])
-            }
-            try await Task.sleep(for: backoff.next())
+        try await retry(Backoff(maximum: .seconds(2))) { () async throws -> Void in
+            try await codec.register(WorkflowStartEvent.self, subject: "\(Topics.workflowStartEvents)-value")
+        } delay: { error, backoff in
+            guard let error = error as? OrchestraError, error.code == .unavailable else { return nil }
+            state.withLock { $0.schemaProblem = "the schema registry cannot be reached: \(error.message)" }
+            logger.warning("Cannot reach the schema registry", metadata: ["error": "\(error)"])
+            return backoff.next()
         }
+        state.withLock { $0.schemaProblem = nil }
     }
 
     /// Checks the topic three times per `brokerSilence` period, and twice a second while there is a problem.

@@ -73,7 +73,7 @@ extension GrainReference<WebhookReceipt> {
             return response
         case .granted:
             do {
-                let response = try await withTimeout(handler)
+                let response = try await runInTime(handler)
                 let isHandled = (200..<300).contains(response.status)
                 _ = try await send(WebhookReceipt.Finish(response: isHandled ? .init(response) : nil))
                 return response
@@ -85,18 +85,12 @@ extension GrainReference<WebhookReceipt> {
         }
     }
 
-    private func withTimeout(_ handler: @escaping @Sendable () async throws -> GatewayResponse) async throws
+    private func runInTime(_ handler: @escaping @Sendable () async throws -> GatewayResponse) async throws
         -> GatewayResponse
     {
-        try await withThrowingTaskGroup(of: GatewayResponse.self) { group in
-            group.addTask { try await handler() }
-            group.addTask {
-                // The handler must end before its reservation expires.
-                try await Task.sleep(for: WebhookReceipt.handlerTimeout)
-                throw OrchestraError(.deadlineExceeded, "The webhook's handler timed out.")
-            }
-            defer { group.cancelAll() }
-            return try await group.next() ?? GatewayResponse(status: 500)
-        }
+        // The handler must end before its reservation expires.
+        if let response = try await withTimeout(WebhookReceipt.handlerTimeout, operation: handler) { return response }
+        try Task.checkCancellation()
+        throw OrchestraError(.deadlineExceeded, "The webhook's handler timed out.")
     }
 }

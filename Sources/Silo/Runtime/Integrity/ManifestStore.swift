@@ -67,17 +67,11 @@ actor ManifestStore {
 
     private func nextEvents() async throws -> [RecordStreamEvent] {
         guard let stream = reading?.stream else { return [] }
-        return try await withThrowingTaskGroup(of: [RecordStreamEvent].self) { group in
-            group.addTask { try await stream.next(maximumRecords: 1_024) }
-            group.addTask {
-                // This is the read's timeout. The consumer itself would wait forever.
-                try await Task.sleep(for: .seconds(10))
-                throw KafkaError(
-                    kind: .timedOut, name: "_TIMED_OUT", message: "Reading \(Topics.manifest) timed out.")
-            }
-            defer { group.cancelAll() }
-            return try await group.next() ?? []
-        }
+        // The consumer itself would wait forever.
+        let events = try await withTimeout(.seconds(10)) { try await stream.next(maximumRecords: 1_024) }
+        if let events { return events }
+        try Task.checkCancellation()
+        throw KafkaError(kind: .timedOut, name: "_TIMED_OUT", message: "Reading \(Topics.manifest) timed out.")
     }
 
     private func apply(_ event: RecordStreamEvent) {

@@ -114,15 +114,12 @@ struct ChangelogDecoder: Sendable {
     /// Decodes a record, and retries while the registry is unreachable.
     private func fetched<R: AvroRecord>(_: R.Type, _ value: Bytes) async throws -> R {
         if let known = try context.origin.codec.decodeIfKnown(R.self, from: value) { return known }
-        var backoff = Backoff()
-        while true {
-            do throws(AvroError) {
-                return try await context.origin.codec.decode(R.self, from: value)
-            } catch {
-                guard error.isRetriable else { throw error }
-                logger.warning("Waiting for the schema registry, which is unreachable", metadata: ["error": "\(error)"])
-                try await context.clocks.sleep(backoff.next())
-            }
+        return try await retry(clock: context.clocks) { () async throws -> R in
+            try await context.origin.codec.decode(R.self, from: value)
+        } delay: { error, backoff in
+            guard (error as? AvroError)?.isRetriable == true else { return nil }
+            logger.warning("Waiting for the schema registry, which is unreachable", metadata: ["error": "\(error)"])
+            return backoff.next()
         }
     }
 }

@@ -65,3 +65,13 @@ package struct Clocks: Sendable {
     /// The system's clocks.
     package static let system = Clocks(wall: { Timestamp.now }, monotonic: { ContinuousClock.now })
 }
+
+/// As a `Clock`, the value represents its monotonic time.
+extension Clocks: Clock {
+    package var now: ContinuousClock.Instant { monotonic() }
+    package var minimumResolution: Duration { .nanoseconds(1) }
+
+    package func sleep(until deadline: ContinuousClock.Instant, tolerance: Duration?) async throws {
+        try await sleep(deadline - monotonic())
+    }
+}

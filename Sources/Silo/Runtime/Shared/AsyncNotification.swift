@@ -1,3 +1,4 @@
+import OrchestraCore
 import Synchronization
 
 /// Wakes one waiting task. If no task is waiting, the notification is kept for the next one. Pending notifications are
@@ -37,14 +38,10 @@ final class AsyncNotification: Sendable {
 
     /// Waits for a notification, for at most `duration`.
     ///
-    /// - Throws: `CancellationError` if the clock's sleep is cancelled.
+    /// - Throws: `CancellationError` if the task is cancelled.
     func wait(atMost duration: Duration, _ clocks: Clocks) async throws {
-        try await withThrowingTaskGroup(of: Void.self) { group in
-            group.addTask { try await clocks.sleep(duration) }
-            group.addTask { await self.wait() }
-            defer { group.cancelAll() }
-            try await group.next()
-        }
+        await withTimeout(duration, clock: clocks) { await self.wait() }
+        try Task.checkCancellation()
     }
 
     /// Waits for a notification and ignores cancellation. Only one task may wait at a time.

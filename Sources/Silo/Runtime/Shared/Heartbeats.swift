@@ -77,15 +77,7 @@ actor Heartbeats: SiloActor {
         let wait = OneShot<Bool>()
         confirmations.append((clocks.monotonic(), wait))
         wanted.notify()
-        return await withTaskGroup(of: Void.self) { group in
-            group.addTask {
-                // The sleep is cancelled once the heartbeat has been read back.
-                try? await self.clocks.sleep(limit)
-                wait.resolve(false)
-            }
-            defer { group.cancelAll() }
-            return await wait.value(ifCancelled: false)
-        }
+        return await withTimeout(limit, clock: clocks) { await wait.value(ifCancelled: false) } ?? false
     }
 
     /// Sends and reads heartbeats until the task is cancelled.

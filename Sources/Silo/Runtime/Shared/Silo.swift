@@ -167,22 +167,22 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
     ///
     /// - Returns: `false` if the task was cancelled first.
     private func prepareWhenReachable(_ log: any SiloLog) async throws -> Bool {
-        var backoff = Backoff()
-        while !Task.isCancelled {
-            do {
+        do {
+            try Task.checkCancellation()
+            try await retry(clock: configuration.clocks) { () async throws -> Void in
                 try await prepare(log)
-                return true
-            } catch {
-                guard !Task.isCancelled else { return false }
-                guard Silo.isTransient(error) else { throw error }
+            } delay: { error, backoff in
+                guard !Task.isCancelled, Silo.isTransient(error) else { return nil }
                 logger.log(
                     level: (error as? KafkaError)?.level(.warning) ?? .warning,
                     "Waiting for the broker and the registry", metadata: ["error": "\(error)"])
-                // The sleep is cancelled only when the silo stops.
-                try? await configuration.clocks.sleep(backoff.next())
+                return backoff.next()
             }
+            return true
+        } catch {
+            guard Task.isCancelled else { throw error }
+            return false
         }
-        return false
     }
 
     private static func isTransient(_ error: any Error) -> Bool {
@@ -468,26 +468,19 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
         let partition = partitioner.partition(of: request.grain)
         let deadline = configuration.clocks.monotonic() + min(request.timeLeft, .seconds(86_400))
         var request = request
-        var backoff = Backoff(minimum: configuration.tick, maximum: .milliseconds(320))
-        while true {
-            let routingError: OrchestraError
-            do throws(OrchestraError) {
-                return try await route(request, partitions.destination(of: partition))
-            } catch {
-                guard error.code == .notOwner else { throw error }
-                routingError = error
-            }
+        let grain = request.grain
+        return try await retry(
+            Backoff(minimum: configuration.tick, maximum: .milliseconds(320)), clock: configuration.clocks,
+            ifCancelled: OrchestraError(.unavailable, "The caller cancelled its call to \(grain).")
+        ) { () async throws(OrchestraError) -> GrainCallReply in
+            try await route(request, partitions.destination(of: partition))
+        } delay: { error, backoff in
             // Only the silo at which the call entered the cluster retries it, until the partition has an owner. The
             // backoff has jitter, because many calls may be waiting for the same partition.
-            guard request.hops == 0 else { throw routingError }
+            guard error.code == .notOwner, request.hops == 0 else { return nil }
             let pause = backoff.next(fraction: configuration.random())
             request.timeLeft = deadline - configuration.clocks.monotonic() - pause
-            guard request.timeLeft > .zero else { throw routingError }
-            do {
-                try await configuration.clocks.sleep(pause)
-            } catch {
-                throw OrchestraError(.unavailable, "The caller cancelled its call to \(request.grain).")
-            }
+            return request.timeLeft > .zero ? pause : nil
         }
     }
 

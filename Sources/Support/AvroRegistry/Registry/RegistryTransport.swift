@@ -5,6 +5,12 @@ import OrchestraHTTPClient
 
 /// The HTTP layer of the schema registry client. It builds requests, retries them, and parses responses and errors.
 struct RegistryTransport: Sendable {
+    /// The failure of one attempt at a request.
+    private struct Failure: Error {
+        var reason: OrchestraError
+        var isRetriable: Bool
+    }
+
     private let configuration: SchemaRegistryClient.Configuration
     private let http: HTTPClient
     private let baseURL: String
@@ -37,35 +43,38 @@ struct RegistryTransport: Sendable {
         let request = HTTPRequest(
             method: method, url: baseURL + path, headers: headers, body: body?.jsonBytes ?? [],
             connectTimeout: configuration.connectTimeout, timeout: configuration.requestTimeout)
-        var backoff = Backoff(minimum: configuration.initialBackoff)
-        while true {
-            let failure: OrchestraError
-            switch await exchange(request) {
-            case .success(let response) where 200..<300 ~= response.status:
-                return try RegistryTransport.parse(response, operation: operation)
-            case .success(let response):
-                failure = error(response, operation: operation)
-                guard RegistryTransport.isRetriable(response.status) else { throw failure }
-            case .failure(let error):
-                failure = OrchestraError(
-                    .unavailable, "Could not \(operation): \(error.message)",
-                    nextStep: "Check that the schema registry at \(RegistryTransport.redacted(baseURL)) is running.",
-                    cause: error)
-                guard error.isRetriable else { throw failure }
+        let backoff = Backoff(minimum: configuration.initialBackoff)
+        let response: HTTPResponse
+        do throws(Failure) {
+            response = try await retry(backoff) { () async throws(Failure) -> HTTPResponse in
+                try await attempt(request, operation: operation)
+            } delay: { failure, backoff in
+                let delay = backoff.nextWithJitter()
+                return failure.isRetriable && backoff.failures < configuration.maximumAttempts ? delay : nil
             }
-            let delay = backoff.next(fraction: .random(in: 0...1))
-            guard backoff.failures < configuration.maximumAttempts, (try? await Task.sleep(for: delay)) != nil else {
-                throw failure
-            }
+        } catch {
+            throw error.reason
         }
+        return try RegistryTransport.parse(response, operation: operation)
     }
 
-    private func exchange(_ request: HTTPRequest) async -> Result<HTTPResponse, HTTPError> {
+    private func attempt(_ request: HTTPRequest, operation: String) async throws(Failure) -> HTTPResponse {
+        let response: HTTPResponse
         do throws(HTTPError) {
-            return .success(try await http.send(request))
+            response = try await http.send(request)
         } catch {
-            return .failure(error)
+            let reason = OrchestraError(
+                .unavailable, "Could not \(operation): \(error.message)",
+                nextStep: "Check that the schema registry at \(RegistryTransport.redacted(baseURL)) is running.",
+                cause: error)
+            throw Failure(reason: reason, isRetriable: error.isRetriable)
         }
+        guard 200..<300 ~= response.status else {
+            throw Failure(
+                reason: error(response, operation: operation),
+                isRetriable: RegistryTransport.isRetriable(response.status))
+        }
+        return response
     }
 
     private static func isRetriable(_ status: Int) -> Bool { status >= 500 || status == 429 || status == 408 }

@@ -26,36 +26,33 @@ extension GrainCallRequest {
         var unknown: OrchestraError?
         var unknownCount = 0
         var hasFailed = false
-        var backoff = Backoff(minimum: .milliseconds(20), maximum: .milliseconds(320))
-        while true {
-            let retryableError: OrchestraError
-            do throws(OrchestraError) {
+        var hasTimedOut = false
+        do throws(OrchestraError) {
+            return try await retry(
+                Backoff(minimum: .milliseconds(20), maximum: .milliseconds(320)),
+                ifCancelled: unknown ?? OrchestraError(.unavailable, "The call to \(grain) was cancelled.")
+            ) { () async throws(OrchestraError) -> GrainCallReply in
                 var next = request
                 if isQuery { next.timeLeft = min(next.timeLeft, GrainCallRequest.queryAttemptTimeout) }
                 return try await attempt(next, hasFailed)
-            } catch {
+            } delay: { error, backoff in
                 let isTransient = [.notOwner, .unavailable, .outcomeUnknown].contains(error.code)
-                guard isTransient || isQuery && error.code == .deadlineExceeded else {
-                    // A retry that times out does not resolve the unknown outcome of an earlier attempt.
-                    throw error.code == .deadlineExceeded ? unknown ?? error : error
+                guard isTransient || isQuery && error.code == .deadlineExceeded else { return nil }
+                if error.code == .outcomeUnknown {
+                    unknown = error
+                    unknownCount += 1
+                    guard unknownCount < GrainCallRequest.maximumUnknownOutcomes else { return nil }
                 }
-                retryableError = error
+                hasFailed = error.code == .unavailable && !hasFailed
+                // Back off with jitter, because many calls may be waiting for the same partition.
+                let delay = backoff.nextWithJitter()
+                request.timeLeft = deadline - .now - delay
+                hasTimedOut = request.timeLeft <= .zero
+                return hasTimedOut ? nil : delay
             }
-            if retryableError.code == .outcomeUnknown {
-                unknown = retryableError
-                unknownCount += 1
-                guard unknownCount < GrainCallRequest.maximumUnknownOutcomes else { throw retryableError }
-            }
-            hasFailed = retryableError.code == .unavailable && !hasFailed
-            // Back off with jitter, because many calls may be waiting for the same partition.
-            let delay = backoff.next(fraction: .random(in: 0...1))
-            request.timeLeft = deadline - .now - delay
-            guard request.timeLeft > .zero else { throw unknown ?? retryableError }
-            do {
-                try await Task.sleep(for: delay)
-            } catch {
-                throw unknown ?? OrchestraError(.unavailable, "The call to \(grain) was cancelled.")
-            }
+        } catch {
+            // A timeout does not resolve the unknown outcome of an earlier attempt.
+            throw hasTimedOut || error.code == .deadlineExceeded ? unknown ?? error : error
         }
     }
 }
