@@ -7,14 +7,11 @@ package enum Platform {
         package static let streamSocket = Int32(SOCK_STREAM.rawValue)
         /// The flag that keeps a new socket from being inherited by child processes, or 0 where there is none.
         package static let closeOnExec = Int32(SOCK_CLOEXEC.rawValue)
-        /// The directory that lists this process's open file descriptors.
-        package static let openFilesDirectory = "/proc/self/fd"
         /// The file that this process runs, even if a new build has replaced it.
         package static let ownExecutable = "/proc/self/exe"
     #else
         package static let streamSocket = SOCK_STREAM
         package static let closeOnExec: Int32 = 0
-        package static let openFilesDirectory = "/dev/fd"
         package static let ownExecutable = Bundle.main.executablePath ?? CommandLine.arguments[0]
     #endif
 }

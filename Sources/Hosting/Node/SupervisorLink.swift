@@ -1,7 +1,8 @@
 import Foundation
 import Synchronization
 
-/// A child process's end of the socket pair that connects it to its supervisor.
+/// A child process's end of the socket pair that connects it to its supervisor. The child inherits it as its standard
+/// input.
 ///
 /// The child sends one JSON object per line:
 ///
@@ -13,9 +14,6 @@ import Synchronization
 /// then stops itself after a short graceful shutdown, so that it does not become an orphan. A parent-death signal would
 /// not work, because Linux sends it when the *thread* that spawned the child exits.
 package final class SupervisorLink: Sendable {
-    /// The file descriptor on which a supervised child inherits its end of the socket pair.
-    package static let descriptor: Int32 = 3
-
     package enum Message: Sendable, Equatable, Codable {
         case ready([String: String])
         case failed(String)
@@ -66,12 +64,24 @@ package final class SupervisorLink: Sendable {
 
     /// Links this process to its supervisor, so that the process exits when the supervisor does.
     ///
-    /// - Parameters:
-    ///   - file: The descriptor of an open stream socket.
-    ///   - grace: How long this process may take to shut down gracefully after the supervisor has exited.
-    package init(file: Int32, grace: Duration = .seconds(5)) {
+    /// The socket moves to a private descriptor and `/dev/null` takes its place, so that the processes that this one
+    /// starts cannot keep the link open.
+    ///
+    /// - Parameter grace: How long this process may take to shut down gracefully after the supervisor has exited.
+    /// - Returns: `nil` if standard input is not a socket.
+    package static func takingStandardInput(grace: Duration = .seconds(5)) -> SupervisorLink? {
+        var information = stat()
+        guard fstat(STDIN_FILENO, &information) == 0, information.st_mode & S_IFMT == S_IFSOCK else { return nil }
+        let file = fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1)
+        guard file >= 0 else { return nil }
+        let nullDevice = open("/dev/null", O_RDONLY)
+        dup2(nullDevice, STDIN_FILENO)
+        close(nullDevice)
+        return SupervisorLink(file: file, grace: grace)
+    }
+
+    private init(file: Int32, grace: Duration) {
         self.file = file
-        _ = fcntl(file, F_SETFD, FD_CLOEXEC)
         let thread = Thread {
             var byte: UInt8 = 0
             while true {

@@ -117,10 +117,9 @@ struct SupervisionOptions: ParsableArguments {
     /// - Throws: A `ValidationError` if `--supervised` was passed without a supervisor.
     func link() throws -> SupervisorLink? {
         guard supervised else { return nil }
-        var information = stat()
-        guard fstat(SupervisorLink.descriptor, &information) == 0, information.st_mode & S_IFMT == S_IFSOCK else {
+        guard let link = SupervisorLink.takingStandardInput() else {
             throw ValidationError("--supervised is reserved for nodes that `up` starts. Omit it.")
         }
-        return SupervisorLink(file: SupervisorLink.descriptor)
+        return link
     }
 }

@@ -6,7 +6,7 @@ import UnixSignals
 /// Runs the processes of a ``ClusterPlan`` for `orchestra up`, and performs the I/O for the ``Supervisor`` state
 /// machine.
 ///
-/// All state belongs to the task that calls ``run()``. Monitoring threads, signal handlers and the timer only add
+/// All state belongs to the task that calls ``run()``. Child monitors, signal handlers and the timer only add
 /// events to a stream. The stream needs no limit, because each launch of a child yields three events, restarts are
 /// delayed, and there is at most one timer.
 final class ClusterProcess {
@@ -86,7 +86,7 @@ final class ClusterProcess {
         var timerFor: Duration?
         for await input in inputs {
             guard let event = event(from: input) else { continue }
-            if let outcome = handle(event) { return outcome }
+            if let outcome = await handle(event) { return outcome }
             writeState()
             guard let deadline = supervisor.nextDeadline, deadline != timerFor else { continue }
             timerFor = deadline
@@ -103,12 +103,12 @@ final class ClusterProcess {
     /// process, are handled before any other input.
     ///
     /// - Returns: The outcome if the cluster has stopped, and `nil` otherwise.
-    private func handle(_ event: Supervisor.Event) -> Supervisor.Outcome? {
+    private func handle(_ event: Supervisor.Event) async -> Supervisor.Outcome? {
         var events = [event]
         while !events.isEmpty {
             for directive in supervisor.handle(events.removeFirst(), at: now) {
                 switch directive {
-                case .spawn(let name): events.append(spawn(name))
+                case .spawn(let name): events.append(await spawn(name))
                 case .terminate(let name): processes[name]?.send(signal: SIGTERM)
                 case .kill(let name): processes[name]?.send(signal: SIGKILL)
                 case .notify(let notice): notify(notice)
@@ -144,7 +144,7 @@ final class ClusterProcess {
         }
     }
 
-    private func spawn(_ name: String) -> Supervisor.Event {
+    private func spawn(_ name: String) async -> Supervisor.Event {
         guard let child = plan.children.first(where: { $0.name == name }), let log = logs[name] else {
             preconditionFailure("\(name) is not in the plan.")
         }
@@ -152,7 +152,7 @@ final class ClusterProcess {
         launches[name] = launch
         failures[name] = nil
         do {
-            let process = try ChildProcess.spawn(
+            let process = try await ChildProcess.spawn(
                 name: name, arguments: child.arguments, environment: child.environment, log: log
             ) { [yield] report in
                 yield.yield(.child(name, launch: launch, report))

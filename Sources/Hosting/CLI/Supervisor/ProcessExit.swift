@@ -9,13 +9,6 @@ enum ProcessExit: Sendable, Equatable, CustomStringConvertible {
     /// The process could not be started.
     case notStarted(String)
 
-    /// Decodes the status that `waitpid` returned.
-    init(waitStatus: Int32) {
-        // <sys/wait.h>'s macros are not visible in Swift: the low seven bits are the signal, the next byte the status.
-        let signal = waitStatus & 0x7f
-        self = signal == 0 ? .code((waitStatus >> 8) & 0xff) : .signal(signal)
-    }
-
     var description: String {
         switch self {
         case .code(0): "exited (exit status 0)"

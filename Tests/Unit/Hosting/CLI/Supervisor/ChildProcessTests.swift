@@ -29,7 +29,7 @@ import Testing
         let directory = try TemporaryDirectory()
         let log = try ChildLog(path: directory.path + "/child.log")
         let reports = Reports()
-        let child = try ChildProcess.spawn(
+        let child = try await ChildProcess.spawn(
             executable: "/bin/sh", name: "test", arguments: ["-c", script], log: log, report: reports.record)
         try await whileRunning(child, log, reports)
         try await eventually("end of the script \(script)") { reports.exit.withLock { $0 != nil } }
@@ -63,7 +63,7 @@ import Testing
 
     @Test func deliversMessagesAndIgnoresInvalidLines() async throws {
         let result = try await run(
-            #"echo '{"ready":{"kafka":"h:1"}}' >&3; echo nonsense >&3; echo '{"failed":"port taken"}' >&3"#)
+            #"echo '{"ready":{"kafka":"h:1"}}' >&0; echo nonsense >&0; echo '{"failed":"port taken"}' >&0"#)
         #expect(result.messages == [.ready(["kafka": "h:1"]), .failed("port taken")])
     }
 
@@ -76,7 +76,7 @@ import Testing
             #expect(result.log[0] == result.log[1])
             // A shell may use descriptors from 10 upward internally.
             let descriptors = result.log[2...].compactMap { Int($0) }.filter { $0 < 10 }
-            #expect(descriptors == [0, 1, 2, 3])
+            #expect(descriptors == [0, 1, 2])
         }
     #endif
 
@@ -86,6 +86,31 @@ import Testing
             child.send(signal: SIGTERM)
         }
         #expect(result.exit == .signal(15))
+    }
+
+    @Test func childThatClosedItsOutputCanBeTerminated() async throws {
+        let result = try await run(#"exec >&- 2>&-; echo '{"ready":{}}' >&0; exec sleep 600"#) { child, _, reports in
+            try await eventually("ready message") { reports.messages.withLock { !$0.isEmpty } }
+            child.send(signal: SIGTERM)
+        }
+        #expect(result.exit == .signal(15))
+    }
+
+    @Test func grandchildWithTheOutputPipeDoesNotDelayTheExit() async throws {
+        let result = try await run("sleep 600 </dev/null & echo $!")
+        let grandchild = try #require(result.log.first.flatMap { pid_t($0) })
+        kill(grandchild, SIGKILL)
+        #expect(result.exit == .code(0))
+    }
+
+    @Test func missingExecutableIsAnError() async throws {
+        let directory = try TemporaryDirectory()
+        let log = try ChildLog(path: directory.path + "/child.log")
+        let error = await #expect(throws: OrchestraError.self) {
+            try await ChildProcess.spawn(
+                executable: directory.path + "/missing", name: "test", arguments: [], log: log, report: { _ in })
+        }
+        #expect(error?.code == .unavailable)
     }
 
     @Test func decodesMessagesSplitAtAnyByte() {
