@@ -15,7 +15,6 @@ let deque = Target.Dependency.product(name: "DequeModule", package: "swift-colle
 let heap = Target.Dependency.product(name: "HeapModule", package: "swift-collections")
 let configuration = Target.Dependency.product(name: "Configuration", package: "swift-configuration")
 let grdb = Target.Dependency.product(name: "GRDB", package: "GRDB.swift")
-let grdbSQLite = Target.Dependency.product(name: "GRDBSQLite", package: "GRDB.swift")
 let hummingbird = Target.Dependency.product(name: "Hummingbird", package: "hummingbird")
 let jwt = Target.Dependency.product(name: "JWTKit", package: "jwt-kit")
 let lifecycle = Target.Dependency.product(name: "ServiceLifecycle", package: "swift-service-lifecycle")
@@ -114,6 +113,7 @@ let package = Package(
         module("Core", [], path: "Sources/Support/Core"),
         module("Avro", ["OrchestraCore"], path: "Sources/Support/Avro"),
         module("Records", ["OrchestraAvro", "OrchestraCore"], path: "Sources/Support/Records"),
+        module("SQLite", [grdb], path: "Sources/Support/SQLite"),
 
         // Wrappers of C libraries.
         module("Compression", ["OrchestraCLZ4", "OrchestraCore"], path: "Sources/Support/Compression"),
@@ -210,7 +210,7 @@ let package = Package(
                 "OrchestraCompression", "OrchestraCore", "OrchestraTLS", crypto, deque, lifecycle, logging, metrics,
                 nio, nioPosix,
             ], path: "Sources/Support/Transport"),
-        module("StateStore", ["OrchestraCore", grdbSQLite], path: "Sources/Silo/StateStore"),
+        module("StateStore", ["OrchestraCore", "OrchestraSQLite", grdb], path: "Sources/Silo/StateStore"),
         module(
             "Backup",
             [
@@ -255,7 +255,8 @@ let package = Package(
 
         // The development replacements for Kafka and its schema registry.
         module(
-            "LocalBroker", ["OrchestraCore", deque, grdb, grdbSQLite, lifecycle, logging, metrics, nio, nioPosix],
+            "LocalBroker",
+            ["OrchestraCore", "OrchestraSQLite", deque, grdb, lifecycle, logging, metrics, nio, nioPosix],
             path: "Sources/Development/LocalBroker"),
         module(
             "LocalRegistry",
