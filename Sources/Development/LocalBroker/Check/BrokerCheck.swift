@@ -1,6 +1,7 @@
 import Foundation
 import GRDB
 package import OrchestraCore
+import OrchestraSQLite
 
 // Implements `orchestra broker check`, which verifies the consistency of a whole data directory. The check is
 // read-only.
@@ -113,18 +114,16 @@ private struct Pass {
     }
 
     private mutating func checkLogs(_ state: LoadedState) throws {
-        let query = try SQLiteStatement(
-            """
+        let query = """
             SELECT id, base_offset, last_offset, max_timestamp, size, attributes, producer_id, producer_epoch,
                 base_sequence, records FROM batch WHERE partition_id = ? ORDER BY last_offset, base_offset
-            """, in: database)
+            """
         let stored = try storedEnds()
         for (id, partition) in partitions.sorted(by: { $0.key < $1.key }) {
             var row = partition.stored
             row.nextOffset = stored[id] ?? row.nextOffset
             var check = PartitionCheck(row, topic: partition.topic)
-            query.bind(1, id)
-            while try query.step() { check.add(PartitionCheck.Row(query), to: &report) }
+            try database.forEachRow(query, [id]) { check.add(try PartitionCheck.Row($0), to: &report) }
             let open = check.finish(
                 producers: (state.producers[id] ?? []).sorted { $0.producerID < $1.producerID },
                 aborted: state.aborted[id] ?? [], &report)
@@ -140,8 +139,10 @@ private struct Pass {
     /// Returns the stored end offset of each log, without the correction that ``StateLoader`` derives from the batches.
     private func storedEnds() throws -> [Int64: Int64] {
         var ends: [Int64: Int64] = [:]
-        let query = try SQLiteStatement("SELECT id, next_offset FROM log_partition", in: database)
-        while try query.step() { ends[query.integer(0)] = query.integer(1) }
+        try database.forEachRow("SELECT id, next_offset FROM log_partition") { row in
+            let id = try row.integer(0)
+            ends[id] = try row.integer(1)
+        }
         return ends
     }
 
@@ -172,18 +173,19 @@ private struct Pass {
                 """
             ),
         ] {
-            let query = try SQLiteStatement(sql, in: database)
-            while try query.step() {
+            try database.forEachRow(sql) { row in
+                let id = try row.integer(0)
+                let count = try row.integer(1)
                 report.add(
-                    "database partition ID \(query.integer(0))",
-                    "\(query.integer(1)) \(kind) do not belong to any topic.", nextStep: CheckAdvice.report)
+                    "database partition ID \(id)", "\(count) \(kind) do not belong to any topic.",
+                    nextStep: CheckAdvice.report)
             }
         }
-        let garbage = try SQLiteStatement(
-            "SELECT COUNT(*) FROM batch WHERE partition_id IN (SELECT partition_id FROM garbage)", in: database)
-        defer { garbage.reset() }
-        if try garbage.step(), garbage.integer(0) > 0 {
-            report.note("\(garbage.integer(0)) batches of deleted topics are waiting to be removed by the broker.")
+        let garbage = try database.rows(
+            "SELECT COUNT(*) FROM batch WHERE partition_id IN (SELECT partition_id FROM garbage)"
+        ) { try $0.integer(0) }[0]
+        if garbage > 0 {
+            report.note("\(garbage) batches of deleted topics are waiting to be removed by the broker.")
         }
     }
 
@@ -251,12 +253,12 @@ private struct Pass {
 }
 
 extension PartitionCheck.Row {
-    fileprivate init(_ query: SQLiteStatement) {
-        self.init(
-            id: query.integer(0), baseOffset: query.integer(1), lastOffset: query.integer(2),
-            maximumTimestamp: query.integer(3), size: query.integer(4),
-            attributes: Int16(truncatingIfNeeded: query.integer(5)), producerID: query.integer(6),
-            producerEpoch: Int16(truncatingIfNeeded: query.integer(7)),
-            baseSequence: Int32(truncatingIfNeeded: query.integer(8)), bytes: query.bytes(9))
+    fileprivate init(_ row: GRDB.Row) throws {
+        try self.init(
+            id: row.integer(0), baseOffset: row.integer(1), lastOffset: row.integer(2),
+            maximumTimestamp: row.integer(3), size: row.integer(4),
+            attributes: Int16(truncatingIfNeeded: row.integer(5)), producerID: row.integer(6),
+            producerEpoch: Int16(truncatingIfNeeded: row.integer(7)),
+            baseSequence: Int32(truncatingIfNeeded: row.integer(8)), bytes: row.bytes(9))
     }
 }

@@ -1,6 +1,7 @@
 import Foundation
 import GRDB
 import OrchestraCore
+import OrchestraSQLite
 
 // The data directory contains `broker.sqlite`, SQLite's own -wal and -shm files, and `broker.lock`. The database has
 // these tables:
@@ -93,9 +94,7 @@ struct BrokerDatabase: Sendable {
             // A negative size is in KiB. The caches can be small, because appending touches few pages and readers scan
             // the log only once.
             try database.execute(sql: "PRAGMA cache_size = \(database.configuration.readonly ? -1000 : -8000)")
-            try database.execute(sql: "PRAGMA temp_store = MEMORY")
-            // Deleted records must not remain in free pages.
-            try database.execute(sql: "PRAGMA secure_delete = ON")
+            try database.applyCommonSettings()
         }
         return configuration
     }

@@ -1,4 +1,6 @@
+import Foundation
 import GRDB
+import OrchestraSQLite
 
 /// One round of compaction for one partition.
 ///
@@ -121,21 +123,13 @@ struct CompactionRound: Sendable {
             switch action {
             case .keep, .retire: break
             case .delete:
-                let delete = try SQLiteStatement("DELETE FROM batch WHERE id = ?", in: database)
-                delete.bind(1, rowID)
-                try delete.run()
+                try database.run("DELETE FROM batch WHERE id = ?", [rowID])
             case .setHorizon(let horizon):
-                let update = try SQLiteStatement("UPDATE batch SET delete_horizon = ? WHERE id = ?", in: database)
-                update.bind(1, horizon)
-                update.bind(2, rowID)
-                try update.run()
+                try database.run("UPDATE batch SET delete_horizon = ? WHERE id = ?", [horizon, rowID])
             case .replace(let bytes, let horizon):
-                let update = try SQLiteStatement(
-                    "UPDATE batch SET delete_horizon = ?, size = ?, records = ? WHERE id = ?", in: database)
-                update.bind(1, horizon)
-                update.bind(2, Int64(bytes.count))
-                update.bind(4, rowID)
-                try update.run(blob: bytes, at: 3)
+                try database.run(
+                    "UPDATE batch SET delete_horizon = ?, size = ?, records = ? WHERE id = ?",
+                    [horizon, bytes.count, Data(bytes), rowID])
             }
         }
     }
@@ -143,24 +137,20 @@ struct CompactionRound: Sendable {
     /// Reads about `chunkBytes` of batches, starting at the given offset.
     private func read(_ pool: DatabasePool, from offset: Int64) async throws -> [Compactor.StoredBatch]? {
         try await pool.read { database in
-            let query = try SQLiteStatement(
+            var batches: [Compactor.StoredBatch] = []
+            var byteCount = 0
+            try database.scan(
                 """
                 SELECT id, max_timestamp, delete_horizon, records FROM batch
                 WHERE partition_id = ? AND last_offset >= ? AND last_offset < ? ORDER BY last_offset
-                """, in: database)
-            defer { query.reset() }
-            query.bind(1, partitionID)
-            query.bind(2, offset)
-            query.bind(3, upperBound)
-            var batches: [Compactor.StoredBatch] = []
-            var byteCount = 0
-            while byteCount < Self.chunkBytes, try query.step() {
-                let bytes = query.bytes(3)
-                byteCount += bytes.count
-                batches.append(
-                    Compactor.StoredBatch(
-                        rowID: query.integer(0), maximumTimestamp: query.integer(1),
-                        deleteHorizon: query.optionalInteger(2), bytes: bytes))
+                """, [partitionID, offset, upperBound]
+            ) { row in
+                let batch = try Compactor.StoredBatch(
+                    rowID: row.integer(0), maximumTimestamp: row.integer(1), deleteHorizon: row.optionalInteger(2),
+                    bytes: row.bytes(3))
+                batches.append(batch)
+                byteCount += batch.bytes.count
+                return byteCount < Self.chunkBytes
             }
             return batches
         }
@@ -179,21 +169,16 @@ struct CompactionRound: Sendable {
     /// - Parameter horizonsAfter: The time up to which delete horizons are ignored. Batches that were due by then have
     ///   been handled already, so they are either being deleted or waiting for a later round.
     private func counts(_ database: Database, boundary: Int64, horizonsAfter: Int64) throws -> Outcome {
-        let query = try SQLiteStatement(
+        try database.rows(
             """
             SELECT SUM(CASE WHEN last_offset < ? THEN size END), SUM(CASE WHEN last_offset >= ? THEN size END),
                 (SELECT MIN(delete_horizon) FROM batch WHERE partition_id = ? AND delete_horizon > ?)
             FROM batch WHERE partition_id = ?
-            """, in: database)
-        defer { query.reset() }
-        query.bind(1, boundary)
-        query.bind(2, boundary)
-        query.bind(3, partitionID)
-        query.bind(4, horizonsAfter)
-        query.bind(5, partitionID)
-        _ = try query.step()
-        return Outcome(
-            compactedOffset: boundary, compactedBytes: query.integer(0), uncompactedBytes: query.integer(1),
-            nextDeleteHorizon: query.optionalInteger(2))
+            """, [boundary, boundary, partitionID, horizonsAfter, partitionID]
+        ) { row in
+            try Outcome(
+                compactedOffset: boundary, compactedBytes: row.optionalInteger(0) ?? 0,
+                uncompactedBytes: row.optionalInteger(1) ?? 0, nextDeleteHorizon: row.optionalInteger(2))
+        }[0]
     }
 }

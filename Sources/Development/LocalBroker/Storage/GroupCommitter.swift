@@ -2,6 +2,7 @@ import GRDB
 import Logging
 import Metrics
 import NIOCore
+import OrchestraSQLite
 
 // This file implements group commit. While one SQLite transaction is being written, all changes made on the broker's
 // event loop are collected into the next one. The event loop updates its in-memory state immediately and submits the
@@ -192,10 +193,10 @@ final class GroupCommitter {
     }
 
     private static func commit(_ operations: [WriteOperation], to database: Database) throws {
-        try SQLiteStatement("BEGIN IMMEDIATE", in: database).run()
+        try database.run("BEGIN IMMEDIATE")
         do {
             for operation in operations { try operation.apply(to: database) }
-            try SQLiteStatement("COMMIT", in: database).run()
+            try database.run("COMMIT")
         } catch {
             // Report the original error, even if the rollback also fails.
             if database.isInsideTransaction { try? database.execute(sql: "ROLLBACK") }

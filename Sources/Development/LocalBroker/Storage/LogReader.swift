@@ -1,4 +1,5 @@
 import GRDB
+import OrchestraSQLite
 
 /// Reads batches that are no longer in memory. These functions run on GRDB's reader threads.
 enum LogReader {
@@ -16,27 +17,23 @@ enum LogReader {
         var remaining = maximumBytes
         var isEmpty = true
         var results: [[[UInt8]]] = []
-        let query = try SQLiteStatement(
-            """
-            SELECT size, records FROM batch WHERE partition_id = ? AND last_offset >= ? AND base_offset < ?
-            ORDER BY last_offset
-            """, in: database)
         for read in reads {
             var batches: [[UInt8]] = []
             var budget = min(read.maximumBytes, remaining)
-            defer { query.reset() }
             if budget > 0 {
-                query.bind(1, read.partitionID)
-                query.bind(2, read.offset)
-                query.bind(3, read.upperBound)
-                while try query.step() {
-                    let size = Int(query.integer(0))
-                    guard size <= budget || isEmpty else { break }
-                    batches.append(query.bytes(1))
+                try database.scan(
+                    """
+                    SELECT size, records FROM batch WHERE partition_id = ? AND last_offset >= ? AND base_offset < ?
+                    ORDER BY last_offset
+                    """, [read.partitionID, read.offset, read.upperBound]
+                ) { row in
+                    let size = Int(try row.integer(0))
+                    guard size <= budget || isEmpty else { return false }
+                    batches.append(try row.bytes(1))
                     budget -= size
                     remaining -= size
                     isEmpty = false
-                    if budget <= 0 { break }
+                    return budget > 0
                 }
             }
             results.append(batches)
@@ -56,23 +53,14 @@ enum LogReader {
     /// The records of a compressed batch cannot be inspected, so the result is the batch's first offset. A consumer
     /// that starts there does not miss any record.
     static func find(_ lookup: TimestampLookup, in database: Database) throws -> (offset: Int64, timestamp: Int64)? {
-        let query = try SQLiteStatement(
+        let batches = try database.rows(
             """
-            SELECT id FROM batch WHERE partition_id = ? AND last_offset >= ? AND max_timestamp >= ?
-                AND base_offset < ? ORDER BY last_offset LIMIT 1
-            """, in: database)
-        query.bind(1, lookup.partitionID)
-        query.bind(2, lookup.logStartOffset)
-        query.bind(3, lookup.timestamp)
-        query.bind(4, lookup.upperBound)
-        guard try query.step() else { return nil }
-        let id = query.integer(0)
-        query.reset()
-        let fetch = try SQLiteStatement("SELECT records FROM batch WHERE id = ?", in: database)
-        fetch.bind(1, id)
-        guard try fetch.step() else { return nil }
-        let bytes = fetch.bytes(0)
-        fetch.reset()
+            SELECT records FROM batch WHERE id = (
+                SELECT id FROM batch WHERE partition_id = ? AND last_offset >= ? AND max_timestamp >= ?
+                    AND base_offset < ? ORDER BY last_offset LIMIT 1)
+            """, [lookup.partitionID, lookup.logStartOffset, lookup.timestamp, lookup.upperBound]
+        ) { try $0.bytes(0) }
+        guard let bytes = batches.first else { return nil }
         return bytes.withUnsafeBytes { firstRecord($0, at: lookup.timestamp, from: lookup.logStartOffset) }
     }
 
@@ -97,18 +85,11 @@ enum LogReader {
     static func findMaximum(
         _ lookup: TimestampLookup, in database: Database
     ) throws -> (offset: Int64, timestamp: Int64)? {
-        let query = try SQLiteStatement(
-            """
-            SELECT MAX(max_timestamp) FROM batch WHERE partition_id = ? AND last_offset >= ? AND base_offset < ?
-            """, in: database)
-        query.bind(1, lookup.partitionID)
-        query.bind(2, lookup.logStartOffset)
-        query.bind(3, lookup.upperBound)
-        guard try query.step(), let maximum = query.optionalInteger(0) else {
-            query.reset()
-            return nil
-        }
-        query.reset()
+        let maximum = try database.rows(
+            "SELECT MAX(max_timestamp) FROM batch WHERE partition_id = ? AND last_offset >= ? AND base_offset < ?",
+            [lookup.partitionID, lookup.logStartOffset, lookup.upperBound]
+        ) { try $0.optionalInteger(0) }[0]
+        guard let maximum else { return nil }
         var exact = lookup
         exact.timestamp = maximum
         return try find(exact, in: database)

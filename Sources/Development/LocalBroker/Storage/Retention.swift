@@ -1,4 +1,5 @@
 import GRDB
+import OrchestraSQLite
 
 /// Computes a log's new start offset from `retention.ms` and `retention.bytes`, and deletes the batches before it.
 struct Retention: Sendable {
@@ -25,37 +26,34 @@ struct Retention: Sendable {
     func find(in database: Database) throws -> Outcome {
         var surplus: Int64 = 0
         if let maximumBytes {
-            let sum = try SQLiteStatement(
-                "SELECT SUM(size) FROM batch WHERE partition_id = ? AND last_offset >= ?", in: database)
-            defer { sum.reset() }
-            sum.bind(1, partitionID)
-            sum.bind(2, logStartOffset)
-            _ = try sum.step()
-            surplus = sum.integer(0) - maximumBytes
+            let size = try database.rows(
+                "SELECT SUM(size) FROM batch WHERE partition_id = ? AND last_offset >= ?",
+                [partitionID, logStartOffset]
+            ) { try $0.optionalInteger(0) ?? 0 }[0]
+            surplus = size - maximumBytes
         }
-        let query = try SQLiteStatement(
+        var outcome = Outcome(logStartOffset: logStartOffset, firstTimestamp: nil, hasGarbage: false)
+        try database.scan(
             """
             SELECT last_offset, max_timestamp, size FROM batch INDEXED BY batch_place
             WHERE partition_id = ? ORDER BY last_offset
-            """, in: database)
-        defer { query.reset() }
-        query.bind(1, partitionID)
-        var outcome = Outcome(logStartOffset: logStartOffset, firstTimestamp: nil, hasGarbage: false)
-        while try query.step() {
-            let lastOffset = query.integer(0)
-            let timestamp = query.integer(1)
-            let size = query.integer(2)
+            """, [partitionID]
+        ) { row in
+            let lastOffset = try row.integer(0)
+            let timestamp = try row.integer(1)
+            let size = try row.integer(2)
             guard lastOffset >= logStartOffset else {
                 outcome.hasGarbage = true
-                continue
+                return true
             }
             let isTooOld = oldestTimestamp.map { timestamp < $0 } ?? false
             guard lastOffset < upperBound, isTooOld || surplus >= size else {
                 outcome.firstTimestamp = timestamp
-                break
+                return false
             }
             surplus -= size
             outcome.logStartOffset = lastOffset + 1
+            return true
         }
         guard outcome.logStartOffset > logStartOffset else { return outcome }
         outcome.logStartOffset = max(
@@ -71,15 +69,12 @@ struct Retention: Sendable {
     private static func recordsEnd(
         of partitionID: Int64, before offset: Int64, in database: Database
     ) throws -> Int64 {
-        let query = try SQLiteStatement(
+        try database.rows(
             """
             SELECT last_offset + 1 FROM batch WHERE partition_id = ? AND last_offset < ? AND attributes & 32 = 0
             ORDER BY last_offset DESC LIMIT 1
-            """, in: database)
-        defer { query.reset() }
-        query.bind(1, partitionID)
-        query.bind(2, offset)
-        return try query.step() ? query.integer(0) : 0
+            """, [partitionID, offset]
+        ) { try $0.integer(0) }.first ?? 0
     }
 
     /// Deletes the batches that end before `offset`, in transactions of at most `chunkRows` rows.

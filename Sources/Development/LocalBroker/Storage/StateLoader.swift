@@ -1,5 +1,6 @@
 import GRDB
 import OrchestraCore
+import OrchestraSQLite
 
 /// The state that the broker loads from the database at startup.
 struct LoadedState: Sendable {
@@ -28,144 +29,108 @@ enum StateLoader {
         try loadProducers(into: &state, database)
         state.transactions = try transactions(database)
         try loadGroups(into: &state, database)
-        state.nextProducerID = try setting("next_producer_id", database)?.integer ?? 0
-        state.clusterID = try setting("cluster_id", database)?.text ?? ""
+        let setting = "SELECT value FROM setting WHERE name = ?"
+        state.nextProducerID = try database.rows(setting, ["next_producer_id"]) { try $0.integer(0) }.first ?? 0
+        state.clusterID = try database.rows(setting, ["cluster_id"]) { try $0.text(0) }.first ?? ""
         return state
     }
 
     private static func topics(_ database: Database) throws -> [StoredTopic] {
         var partitions: [Int64: [StoredPartition]] = [:]
-        let partitionRows = try SQLiteStatement(
+        try database.forEachRow(
             """
             SELECT id, topic_id, number, log_start_offset, next_offset, compacted_offset,
                 (SELECT MAX(last_offset) FROM batch WHERE partition_id = log_partition.id)
             FROM log_partition ORDER BY topic_id, number
-            """, in: database)
-        while try partitionRows.step() {
-            let lastOffset = partitionRows.optionalInteger(6) ?? -1
-            let partition = StoredPartition(
-                id: partitionRows.integer(0), topicID: partitionRows.integer(1),
-                number: Int32(truncatingIfNeeded: partitionRows.integer(2)),
-                logStartOffset: partitionRows.integer(3),
-                nextOffset: max(partitionRows.integer(4), lastOffset + 1),
-                compactedOffset: partitionRows.integer(5))
+            """
+        ) { row in
+            let lastOffset = try row.optionalInteger(6) ?? -1
+            let partition = try StoredPartition(
+                id: row.integer(0), topicID: row.integer(1), number: Int32(truncatingIfNeeded: row.integer(2)),
+                logStartOffset: row.integer(3), nextOffset: max(row.integer(4), lastOffset + 1),
+                compactedOffset: row.integer(5))
             partitions[partition.topicID, default: []].append(partition)
         }
         var configurations: [Int64: [String: String]] = [:]
-        let configRows = try SQLiteStatement("SELECT topic_id, name, value FROM topic_config", in: database)
-        while try configRows.step() {
-            configurations[configRows.integer(0), default: [:]][configRows.text(1)] = configRows.text(2)
+        try database.forEachRow("SELECT topic_id, name, value FROM topic_config") { row in
+            let topicID = try row.integer(0)
+            let name = try row.text(1)
+            configurations[topicID, default: [:]][name] = try row.text(2)
         }
-        var topics: [StoredTopic] = []
-        let topicRows = try SQLiteStatement("SELECT id, name, id_high, id_low FROM topic", in: database)
-        while try topicRows.step() {
-            let id = topicRows.integer(0)
-            topics.append(
-                StoredTopic(
-                    id: id, name: topicRows.text(1),
-                    topicID: TopicID(
-                        high: UInt64(bitPattern: topicRows.integer(2)), low: UInt64(bitPattern: topicRows.integer(3))),
-                    configuration: configurations[id] ?? [:], partitions: partitions[id] ?? []))
+        return try database.rows("SELECT id, name, id_high, id_low FROM topic") { row in
+            let id = try row.integer(0)
+            return try StoredTopic(
+                id: id, name: row.text(1),
+                topicID: TopicID(high: UInt64(bitPattern: row.integer(2)), low: UInt64(bitPattern: row.integer(3))),
+                configuration: configurations[id] ?? [:], partitions: partitions[id] ?? [])
         }
-        return topics
     }
 
     /// Returns the ID that follows the highest ID the table has ever contained, so that IDs are never reused.
     private static func nextID(of table: String, _ database: Database) throws -> Int64 {
-        let query = try SQLiteStatement("SELECT seq FROM sqlite_sequence WHERE name = ?", in: database)
-        query.bind(1, table)
-        defer { query.reset() }
-        return try query.step() ? query.integer(0) + 1 : 1
+        let highest = try database.rows("SELECT seq FROM sqlite_sequence WHERE name = ?", [table]) { try $0.integer(0) }
+        return (highest.first ?? 0) + 1
     }
 
     private static func loadProducers(into state: inout LoadedState, _ database: Database) throws {
-        let producerRows = try SQLiteStatement(
-            """
-            SELECT partition_id, producer_id, epoch, transaction_first_offset, last_timestamp, batches FROM producer
-            """, in: database)
-        while try producerRows.step() {
-            let entry = ProducerEntry(
-                producerID: producerRows.integer(1), epoch: Int16(truncatingIfNeeded: producerRows.integer(2)),
-                batches: try StoredBlob.decode(StoredBatches.self, producerRows.bytes(5)).sequenced,
-                transactionFirstOffset: producerRows.optionalInteger(3),
-                lastTimestamp: Timestamp(millisecondsSinceEpoch: producerRows.integer(4)))
-            state.producers[producerRows.integer(0), default: []].append(entry)
+        try database.forEachRow(
+            "SELECT partition_id, producer_id, epoch, transaction_first_offset, last_timestamp, batches FROM producer"
+        ) { row in
+            let partitionID = try row.integer(0)
+            let entry = try ProducerEntry(
+                producerID: row.integer(1), epoch: Int16(truncatingIfNeeded: row.integer(2)),
+                batches: StoredBlob.decode(StoredBatches.self, row.bytes(5)).sequenced,
+                transactionFirstOffset: row.optionalInteger(3),
+                lastTimestamp: Timestamp(millisecondsSinceEpoch: row.integer(4)))
+            state.producers[partitionID, default: []].append(entry)
         }
-        let abortedRows = try SQLiteStatement(
-            "SELECT partition_id, producer_id, first_offset, last_offset, last_stable_offset FROM aborted",
-            in: database)
-        while try abortedRows.step() {
-            state.aborted[abortedRows.integer(0), default: []].append(
-                AbortedTransaction(
-                    producerID: abortedRows.integer(1), firstOffset: abortedRows.integer(2),
-                    lastOffset: abortedRows.integer(3), lastStableOffset: abortedRows.integer(4)))
+        try database.forEachRow(
+            "SELECT partition_id, producer_id, first_offset, last_offset, last_stable_offset FROM aborted"
+        ) { row in
+            let partitionID = try row.integer(0)
+            let transaction = try AbortedTransaction(
+                producerID: row.integer(1), firstOffset: row.integer(2), lastOffset: row.integer(3),
+                lastStableOffset: row.integer(4))
+            state.aborted[partitionID, default: []].append(transaction)
         }
     }
 
     private static func transactions(_ database: Database) throws -> [TransactionRow] {
-        var rows: [TransactionRow] = []
-        let query = try SQLiteStatement(
-            "SELECT transactional_id, producer_id, epoch, state, details FROM transaction_state", in: database)
-        while try query.step() {
-            let transactionalID = query.text(0)
-            guard let state = TransactionRow.State(rawValue: query.text(3)) else {
+        try database.rows("SELECT transactional_id, producer_id, epoch, state, details FROM transaction_state") { row in
+            let transactionalID = try row.text(0)
+            let stateName = try row.text(3)
+            guard let state = TransactionRow.State(rawValue: stateName) else {
                 throw OrchestraError(
                     .quarantined,
-                    "The transactional ID \(transactionalID) is stored with the unknown state '\(query.text(3))'.")
+                    "The transactional ID \(transactionalID) is stored with the unknown state '\(stateName)'.")
             }
-            let identity = ProducerIdentity(
-                producerID: query.integer(1), epoch: Int16(truncatingIfNeeded: query.integer(2)))
-            rows.append(
-                try StoredBlob.decode(StoredTransaction.self, query.bytes(4)).row(
-                    transactionalID: transactionalID, producer: identity, state: state))
+            let identity = try ProducerIdentity(
+                producerID: row.integer(1), epoch: Int16(truncatingIfNeeded: row.integer(2)))
+            return try StoredBlob.decode(StoredTransaction.self, row.bytes(4)).row(
+                transactionalID: transactionalID, producer: identity, state: state)
         }
-        return rows
     }
 
     private static func loadGroups(into state: inout LoadedState, _ database: Database) throws {
-        let groupRows = try SQLiteStatement("SELECT group_id, details FROM consumer_group", in: database)
-        while try groupRows.step() {
-            state.groups.append(
-                try StoredBlob.decode(StoredGroup.self, groupRows.bytes(1)).row(groupID: groupRows.text(0)))
+        state.groups = try database.rows("SELECT group_id, details FROM consumer_group") { row in
+            try StoredBlob.decode(StoredGroup.self, row.bytes(1)).row(groupID: row.text(0))
         }
-        let offsetRows = try SQLiteStatement(
-            """
-            SELECT group_id, topic, partition, next_offset, leader_epoch, metadata, commit_time FROM group_offset
-            """, in: database)
-        while try offsetRows.step() {
-            let (groupID, partition, committed) = offset(offsetRows, from: 0)
-            state.offsets.append(OffsetRow(groupID: groupID, partition: partition, committed: committed))
-        }
-        let pendingRows = try SQLiteStatement(
-            """
-            SELECT producer_id, group_id, topic, partition, next_offset, leader_epoch, metadata, commit_time
-            FROM pending_offset
-            """, in: database)
-        while try pendingRows.step() {
-            let (groupID, partition, committed) = offset(pendingRows, from: 1)
-            state.pendingOffsets.append(
-                PendingOffsetRow(
-                    producerID: pendingRows.integer(0), groupID: groupID, partition: partition, committed: committed))
+        let columns = "group_id, topic, partition, next_offset, leader_epoch, metadata, commit_time"
+        state.offsets = try database.rows("SELECT \(columns) FROM group_offset") { try offset(in: $0) }
+        state.pendingOffsets = try database.rows("SELECT \(columns), producer_id FROM pending_offset") { row in
+            let stored = try offset(in: row)
+            return try PendingOffsetRow(
+                producerID: row.integer(7), groupID: stored.groupID, partition: stored.partition,
+                committed: stored.committed)
         }
     }
 
-    private static func offset(
-        _ row: SQLiteStatement, from first: Int32
-    ) -> (String, TopicPartition, CommittedOffset) {
-        (
-            row.text(first),
-            TopicPartition(topic: row.text(first + 1), partition: Int32(truncatingIfNeeded: row.integer(first + 2))),
-            CommittedOffset(
-                offset: row.integer(first + 3), leaderEpoch: Int32(truncatingIfNeeded: row.integer(first + 4)),
-                metadata: row.text(first + 5),
-                commitTime: Timestamp(millisecondsSinceEpoch: row.integer(first + 6)))
-        )
-    }
-
-    private static func setting(_ name: String, _ database: Database) throws -> (integer: Int64, text: String)? {
-        let query = try SQLiteStatement("SELECT value FROM setting WHERE name = ?", in: database)
-        query.bind(1, name)
-        defer { query.reset() }
-        return try query.step() ? (query.integer(0), query.text(0)) : nil
+    private static func offset(in row: Row) throws -> OffsetRow {
+        try OffsetRow(
+            groupID: row.text(0),
+            partition: TopicPartition(topic: row.text(1), partition: Int32(truncatingIfNeeded: row.integer(2))),
+            committed: CommittedOffset(
+                offset: row.integer(3), leaderEpoch: Int32(truncatingIfNeeded: row.integer(4)), metadata: row.text(5),
+                commitTime: Timestamp(millisecondsSinceEpoch: row.integer(6))))
     }
 }

@@ -246,15 +246,9 @@ struct MaintenanceTests {
         }
         let broker = try BrokerDatabase.open(directory: directory.path, syncsToDisk: false)
         let (batches, garbage) = try await broker.pool.read { database in
-            let batches = try SQLiteStatement("SELECT COUNT(*) FROM batch", in: database)
-            let garbage = try SQLiteStatement("SELECT COUNT(*) FROM garbage", in: database)
-            _ = try batches.step()
-            _ = try garbage.step()
-            defer {
-                batches.reset()
-                garbage.reset()
-            }
-            return (batches.integer(0), garbage.integer(0))
+            let batches = try Int.fetchOne(database, sql: "SELECT COUNT(*) FROM batch")
+            let garbage = try Int.fetchOne(database, sql: "SELECT COUNT(*) FROM garbage")
+            return (batches, garbage)
         }
         #expect(batches == 0 || garbage == 1)
     }

@@ -24,6 +24,24 @@ struct DataDirectoryTests {
         _ = first.database
     }
 
+    @Test("names and metadata keep their NUL characters")
+    func storesNULCharacters() throws {
+        let directory = TemporaryDirectory()
+        let database = try BrokerDatabase.open(directory: directory.path, syncsToDisk: false)
+        let partition = TopicPartition(topic: "t", partition: 0)
+        let texts = ["", "a", "a\0b"]
+        try database.pool.write { connection in
+            for text in texts {
+                let committed = CommittedOffset(
+                    offset: 1, metadata: text, commitTime: Timestamp(millisecondsSinceEpoch: 0))
+                try WriteOperation.group(.storeOffset(groupID: text, partition, committed)).apply(to: connection)
+            }
+        }
+        let offsets = try database.loadState().offsets
+        #expect(offsets.map(\.groupID).sorted() == texts)
+        #expect(offsets.map(\.committed.metadata).sorted() == texts)
+    }
+
     @Test("a file that is not a database is rejected and left unchanged")
     func rejectsNonDatabaseFile() throws {
         let directory = try TemporaryDirectory()
