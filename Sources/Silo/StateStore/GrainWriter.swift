@@ -1,4 +1,7 @@
+import Foundation
+import GRDB
 import OrchestraCore
+import OrchestraSQLite
 
 /// Applies the changes of one grain to the tables.
 ///
@@ -14,6 +17,9 @@ struct GrainWriter {
         var size: Int
         var exists: Bool
         var hasAttributes = false
+
+        /// The time at which the grain needs attention. Orphans need it at once.
+        var wake: Int64? { hasOrphans ? 0 : due }
     }
 
     let tenant: Tenant
@@ -24,21 +30,21 @@ struct GrainWriter {
     private let database: Database
     private let old: Row?
 
-    init(_ id: GrainID, _ database: Database) throws(StoreError) {
+    init(_ id: GrainID, _ database: Database) throws {
         self.id = id
         self.database = database
         tenant = Tenant(owning: id.key)
         old = try database.rows(
             "SELECT id, has_orphans, due, lists, size, checksum, has_attributes FROM grains WHERE key = ?",
-            [.key(of: id)]
+            [id.storedKey]
         ) {
-            Row(
+            try Row(
                 number: $0.integer(0), hasOrphans: $0.integer(1) != 0, due: $0.optionalInteger(2), lists: $0.text(3),
-                size: Int($0.integer(4)), exists: !$0.isNull(5), hasAttributes: $0.integer(6) != 0)
+                size: Int($0.integer(4)), exists: !$0.hasNull(atIndex: 5), hasAttributes: $0.integer(6) != 0)
         }.first
     }
 
-    mutating func apply(_ write: GrainWrite) throws(StoreError) {
+    mutating func apply(_ write: GrainWrite) throws {
         var row = old ?? Row(number: 0, hasOrphans: false, due: nil, lists: "", size: 0, exists: false)
         var record: GrainWrite.Record?
         switch write.record {
@@ -67,69 +73,71 @@ struct GrainWriter {
         try writePages(write.pages, of: old.number)
         if !row.hasOrphans, old.hasOrphans || !old.lists.split(separator: " ").allSatisfy(kept.contains) {
             row.hasOrphans = try database.rows(
-                "SELECT DISTINCT list, life FROM pages WHERE grain = ?", [.integer(old.number)]
+                "SELECT DISTINCT list, life FROM pages WHERE grain = ?", [old.number]
             ) {
-                ListName(name: $0.text(0), life: $0.integer(1))
+                try ListName(name: $0.text(0), life: $0.integer(1))
             }.contains(where: isOrphan)
         }
         if !row.exists, !row.hasOrphans {
             try deleteAttributes()
-            try database.run("DELETE FROM grains WHERE id = ?", [.integer(old.number)])
+            try database.run("DELETE FROM grains WHERE id = ?", [old.number])
         } else if case .none = write.record {
             try database.run(
-                "UPDATE grains SET has_orphans = ?, wake = ? WHERE id = ?", schedule(of: row) + [.integer(old.number)])
+                "UPDATE grains SET has_orphans = ?, wake = ? WHERE id = ?", [row.hasOrphans, row.wake, old.number])
         } else {
             _ = try put(row, record)
         }
     }
 
-    private func schedule(of row: Row) -> [Database.Value] {
-        [.integer(row.hasOrphans ? 1 : 0), .integer(row.hasOrphans ? 0 : row.due)]
-    }
-
-    private func deleteAttributes() throws(StoreError) {
+    private func deleteAttributes() throws {
         guard let old, old.hasAttributes else { return }
-        try database.run("DELETE FROM attributes WHERE grain = ?", [.integer(old.number)])
+        try database.run("DELETE FROM attributes WHERE grain = ?", [old.number])
     }
 
     /// Writes the grain's row and its search attributes, and returns the row's id.
-    private func put(_ row: Row, _ record: GrainWrite.Record?) throws(StoreError) -> Int64 {
+    private func put(_ row: Row, _ record: GrainWrite.Record?) throws -> Int64 {
         let listing = record?.listing
         let attributes = listing?.attributes ?? [:]
-        var values: [Database.Value] = [.integer(old?.number), .key(of: id), .text(id.type.name), .text(tenant.name)]
-        values += schedule(of: row)
-        values += [.integer(row.due), .text(row.lists), .integer(Int64(row.size))]
-        values += [.text(listing?.name), .text(listing?.status), .text(listing?.owner), .time(listing?.at)]
-        values += [.integer(listing?.awaitsApproval == true ? 1 : 0), .integer(attributes.isEmpty ? 0 : 1)]
-        values += .checked(record?.value)
-        try database.run("REPLACE INTO grains VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", values)
-        let number = database.lastRowID
+        let time = listing?.at.millisecondsSinceEpoch
+        let value = record?.value
+        let awaitsApproval = listing?.awaitsApproval == true
+        let hasAttributes = !attributes.isEmpty
+        try database.run(
+            """
+            REPLACE INTO grains VALUES (
+                ?, ?, CAST(? AS TEXT), CAST(? AS TEXT), ?, ?, ?, CAST(? AS TEXT), ?,
+                CAST(? AS TEXT), CAST(? AS TEXT), CAST(? AS TEXT), ?, ?, ?, ?, ?)
+            """,
+            [
+                old?.number, id.storedKey, id.type.name.sqlText, tenant.name.sqlText, row.hasOrphans, row.wake, row.due,
+                row.lists.sqlText, row.size, listing?.name.sqlText, listing?.status.sqlText, listing?.owner?.sqlText,
+                time, awaitsApproval, hasAttributes, value?.checksum, value?.blob,
+            ])
+        let number = database.lastInsertedRowID
         try deleteAttributes()
         for (name, value) in attributes {
             try database.run(
-                "INSERT INTO attributes VALUES (?, ?, ?, ?)",
-                [.integer(number), .text(name), .text(value), .time(listing?.at)])
+                "INSERT INTO attributes VALUES (?, CAST(? AS TEXT), CAST(? AS TEXT), ?)",
+                [number, name.sqlText, value.sqlText, time])
         }
         return number
     }
 
-    private mutating func writePages(_ pages: [PageKey: (value: Bytes, size: Int)?], of grain: Int64) throws(StoreError)
-    {
+    private mutating func writePages(_ pages: [PageKey: (value: Bytes, size: Int)?], of grain: Int64) throws {
         for (key, page) in pages {
-            let place: [Database.Value] = [
-                .integer(grain), .text(key.list.name), .integer(key.list.life), .integer(key.first),
-            ]
+            let list = key.list.name.sqlText
             if old != nil {
-                let condition = "grain = ? AND list = ? AND life = ? AND first = ?"
-                for size in try database.rows("SELECT size FROM pages WHERE \(condition)", place, { $0.integer(0) }) {
-                    try database.run("DELETE FROM pages WHERE \(condition)", place)
+                let place: StatementArguments = [grain, list, key.list.life, key.first]
+                let source = "FROM pages WHERE grain = ? AND list = CAST(? AS TEXT) AND life = ? AND first = ?"
+                for size in try database.rows("SELECT size \(source)", place, convert: { try $0.integer(0) }) {
+                    try database.run("DELETE \(source)", place)
                     addedBytes -= Int(size)
                 }
             }
             guard let page else { continue }
             try database.run(
-                "INSERT INTO pages VALUES (?, ?, ?, ?, ?, ?, ?)",
-                place + [.integer(Int64(page.size))] + .checked(page.value))
+                "INSERT INTO pages VALUES (?, CAST(? AS TEXT), ?, ?, ?, ?, ?)",
+                [grain, list, key.list.life, key.first, page.size, page.value.checksum, page.value.blob])
             addedBytes += page.size
         }
     }

@@ -1,5 +1,7 @@
 import Foundation
+import GRDB
 package import OrchestraCore
+import OrchestraSQLite
 
 /// A local copy of one partition's changelog in SQLite, with indexes of the grains' reminders and listings.
 ///
@@ -31,7 +33,9 @@ package final class StateStore {
         PRAGMA user_version = \(formatVersion);
         """
 
-    private let database: Database
+    private static let attributeCondition = "name = CAST(? AS TEXT) AND value = CAST(? AS TEXT)"
+
+    private let queue: DatabaseQueue
     private let identity: String
     /// The position of the latest write, or `nil` if the store is new.
     package private(set) var checkpoint: Checkpoint?
@@ -49,23 +53,39 @@ package final class StateStore {
         } catch {
             throw StoreError(.unavailable, "Cannot create \(directory): \(error.localizedDescription)")
         }
-        database = try Database(path: directory + "/state.sqlite")
+        var configuration = Configuration()
+        configuration.label = "state"
+        configuration.foreignKeysEnabled = false
+        // If a rollback fails, the store must report an error instead of trapping.
+        configuration.allowsUnsafeTransactions = true
+        configuration.prepareDatabase { database in
+            try database.execute(
+                sql: """
+                    PRAGMA locking_mode = EXCLUSIVE; PRAGMA synchronous = \(isDurable ? "NORMAL" : "OFF");
+                    PRAGMA journal_mode = WAL; PRAGMA journal_size_limit = 8388608; PRAGMA cache_size = -2000;
+                    PRAGMA cell_size_check = ON;
+                    """)
+            try database.applyCommonSettings()
+        }
+        do {
+            queue = try DatabaseQueue(path: directory + "/state.sqlite", configuration: configuration)
+        } catch {
+            throw StoreError(classifying: error)
+        }
         self.identity = identity
-        try database.execute(
-            """
-            PRAGMA locking_mode = EXCLUSIVE; PRAGMA synchronous = \(isDurable ? "NORMAL" : "OFF");
-            PRAGMA journal_mode = WAL; PRAGMA journal_size_limit = 8388608; PRAGMA cache_size = -2000;
-            PRAGMA secure_delete = ON; PRAGMA cell_size_check = ON; PRAGMA temp_store = MEMORY;
-            """)
-        switch try database.rows("PRAGMA user_version", [], { $0.integer(0) }) {
-        case [0]: try transaction { () throws(StoreError) in try database.execute(StateStore.schema) }
-        case [Int64(StateStore.formatVersion)]: break
+        switch try access({ try Int.fetchOne($0, sql: "PRAGMA user_version") ?? 0 }) {
+        case 0: try transaction { try $0.execute(sql: StateStore.schema) }
+        case StateStore.formatVersion: break
         default: throw StoreError(.corrupt, "The store was written by another version.")
         }
-        checkpoint = try database.rows("SELECT * FROM checkpoint") { row throws(StoreError) in
-            guard row.text(0) == identity else { throw StoreError(.corrupt, "The store belongs to another changelog.") }
-            return Checkpoint(offset: row.integer(1), completeAt: row.time(2), requiredSequence: row.integer(3))
-        }.first
+        checkpoint = try access { database in
+            try database.rows("SELECT identity, next, complete_at, required_sequence FROM checkpoint") { row in
+                guard try row.text(0) == identity else {
+                    throw StoreError(.corrupt, "The store belongs to another changelog.")
+                }
+                return try Checkpoint(offset: row.integer(1), completeAt: row.time(2), requiredSequence: row.integer(3))
+            }.first
+        }
     }
 
     /// Deletes the store in a directory. It must not be open.
@@ -80,7 +100,7 @@ package final class StateStore {
         _ grains: [GrainID: GrainWrite], own: some Sequence<PartitionRecord>, at checkpoint: Checkpoint
     ) throws(StoreError) -> StoredTotals {
         var growth: [Tenant: (grains: Int, bytes: Int)] = [:]
-        try transaction { () throws(StoreError) in
+        try transaction { database in
             for (id, write) in grains {
                 var writer = try GrainWriter(id, database)
                 try writer.apply(write)
@@ -89,25 +109,31 @@ package final class StateStore {
             }
             for (tenant, added) in growth where added != (0, 0) {
                 try database.run(
-                    "INSERT INTO totals VALUES (?1, ?2, ?3) ON CONFLICT DO UPDATE SET grains = grains + ?2, bytes = bytes + ?3",
-                    [.text(tenant.name), .integer(Int64(added.grains)), .integer(Int64(added.bytes))])
+                    """
+                    INSERT INTO totals VALUES (CAST(?1 AS TEXT), ?2, ?3)
+                    ON CONFLICT DO UPDATE SET grains = grains + ?2, bytes = bytes + ?3
+                    """, [tenant.name.sqlText, added.grains, added.bytes])
                 try database.run(
-                    "DELETE FROM totals WHERE tenant = ? AND grains = 0 AND bytes = 0", [.text(tenant.name)])
+                    "DELETE FROM totals WHERE tenant = CAST(? AS TEXT) AND grains = 0 AND bytes = 0",
+                    [tenant.name.sqlText])
             }
             for record in own {
                 guard let value = record.value else {
-                    try database.run("DELETE FROM own WHERE key = ?", [.blob(record.key)])
+                    try database.run("DELETE FROM own WHERE key = ?", [record.key.blob])
                     continue
                 }
                 try database.run(
                     "REPLACE INTO own VALUES (?, ?, ?, ?)",
-                    [.blob(record.key), .integer(record.offset)] + .checked(value))
+                    [record.key.blob, record.offset, value.checksum, value.blob])
             }
             try database.run(
-                "REPLACE INTO checkpoint (rowid, identity, next, complete_at, required_sequence) VALUES (1, ?, ?, ?, ?)",
+                """
+                REPLACE INTO checkpoint (rowid, identity, next, complete_at, required_sequence)
+                VALUES (1, CAST(? AS TEXT), ?, ?, ?)
+                """,
                 [
-                    .text(identity), .integer(checkpoint.offset), .time(checkpoint.completeAt),
-                    .integer(checkpoint.requiredSequence),
+                    identity.sqlText, checkpoint.offset, checkpoint.completeAt.millisecondsSinceEpoch,
+                    checkpoint.requiredSequence,
                 ])
         }
         self.checkpoint = checkpoint
@@ -115,58 +141,75 @@ package final class StateStore {
     }
 
     /// Empties the write-ahead log, which still has the earlier contents of changed pages.
-    package func truncateLog() throws(StoreError) { try database.execute("PRAGMA wal_checkpoint(TRUNCATE)") }
+    package func truncateLog() throws(StoreError) {
+        try access { try $0.execute(sql: "PRAGMA wal_checkpoint(TRUNCATE)") }
+    }
 
-    private func transaction(_ body: () throws(StoreError) -> Void) throws(StoreError) {
-        try database.execute("BEGIN IMMEDIATE")
-        do throws(StoreError) {
-            try body()
-            try database.execute("COMMIT")
+    private func transaction(_ body: (Database) throws -> Void) throws(StoreError) {
+        try access { database in
+            try database.inTransaction(.immediate) {
+                try body(database)
+                return .commit
+            }
+        }
+    }
+
+    /// Provides the connection, and classifies the errors that occur.
+    private func access<Value>(_ body: (Database) throws -> Value) throws(StoreError) -> Value {
+        do {
+            return try queue.inDatabase(body)
         } catch {
-            try? database.execute("ROLLBACK")
-            throw error
+            throw StoreError(classifying: error)
         }
     }
 
     // MARK: Reading
 
     package func totals() throws(StoreError) -> StoredTotals {
-        StoredTotals(
-            try database.rows("SELECT * FROM totals") {
-                (Tenant(owning: "~\($0.text(0))~"), Int($0.integer(1)), Int($0.integer(2)))
-            })
+        let tenants = try access { database in
+            try database.rows("SELECT tenant, grains, bytes FROM totals") { row in
+                let name = try row.text(0)
+                return try (
+                    tenant: Tenant(owning: "~\(name)~"), grains: Int(row.integer(1)), bytes: Int(row.integer(2))
+                )
+            }
+        }
+        return StoredTotals(tenants)
     }
 
     package func partitionRecords() throws(StoreError) -> [PartitionRecord] {
-        try database.rows("SELECT key, position, checksum, value FROM own") { row throws(StoreError) in
-            PartitionRecord(key: row.blob(0) ?? [], value: try row.checkedValue(2), offset: row.integer(1))
+        try access { database in
+            try database.rows("SELECT key, position, checksum, value FROM own") { row in
+                try PartitionRecord(key: row.bytes(0)[...], value: row.checkedValue(2), offset: row.integer(1))
+            }
         }
     }
 
-    /// Passes the id of every stored grain to a closure.
+    /// Passes the id of every stored grain to a closure, which must not use the store.
     package func forEachGrain(_ body: (GrainID) -> Void) throws(StoreError) {
-        try database.run("SELECT key FROM grains") { row throws(StoreError) in
-            body(try row.grain(0))
-            return true
+        try access { database in
+            try database.forEachRow("SELECT key FROM grains") { body(try $0.grain(0)) }
         }
     }
 
     /// Returns a grain with all its lists. A grain that is not stored has no record and no pages.
     package func read(_ id: GrainID) throws(StoreError) -> StoredGrain {
-        let rows = try database.rows("SELECT id, checksum, value FROM grains WHERE key = ?", [.key(of: id)]) {
-            row throws(StoreError) in (row.integer(0), try row.checkedValue(1))
+        try access { database in
+            let rows = try database.rows("SELECT id, checksum, value FROM grains WHERE key = ?", [id.storedKey]) {
+                row in
+                try (number: row.integer(0), record: row.checkedValue(1))
+            }
+            guard let grain = rows.first else { return StoredGrain(id: id) }
+            let pages = try database.rows(
+                "SELECT list, life, first, checksum, value FROM pages WHERE grain = ? ORDER BY list, life, first",
+                [grain.number]
+            ) { row in
+                let key = try PageKey(list: ListName(name: row.text(0), life: row.integer(1)), first: row.integer(2))
+                let value: Bytes = try row.checkedValue(3) ?? []
+                return (key: key, value: value)
+            }
+            return StoredGrain(id: id, record: grain.record, pages: pages)
         }
-        guard let (number, record) = rows.first else { return StoredGrain(id: id) }
-        let pages = try database.rows(
-            "SELECT list, life, first, checksum, value FROM pages WHERE grain = ? ORDER BY list, life, first",
-            [.integer(number)]
-        ) { row throws(StoreError) in
-            (
-                key: PageKey(list: ListName(name: row.text(0), life: row.integer(1)), first: row.integer(2)),
-                value: try row.checkedValue(3) ?? []
-            )
-        }
-        return StoredGrain(id: id, record: record, pages: pages)
     }
 
     /// Returns the grains that have a reminder that is due, or pages that must be deleted.
@@ -177,53 +220,61 @@ package final class StateStore {
     ) throws(StoreError) -> (due: [GrainID], next: TimerCursor?) {
         var due: [GrainID] = []
         var next: TimerCursor? = nil
-        try database.run(
-            "SELECT wake, id, key FROM grains INDEXED BY by_wake WHERE wake >= ?1 AND (wake > ?1 OR id >= ?2) ORDER BY wake, id",
-            [.time(cursor.due), .integer(cursor.row)]
-        ) { row throws(StoreError) in
-            guard row.time(0) <= time, due.count < limit else {
-                next = TimerCursor(due: row.time(0))
-                next?.row = row.integer(1)
-                return false
+        try access { database in
+            try database.scan(
+                """
+                SELECT wake, id, key FROM grains INDEXED BY by_wake WHERE wake >= ?1 AND (wake > ?1 OR id >= ?2)
+                ORDER BY wake, id
+                """, [cursor.due.millisecondsSinceEpoch, cursor.row]
+            ) { row in
+                let wake = try row.time(0)
+                guard wake <= time, due.count < limit else {
+                    var position = TimerCursor(due: wake)
+                    position.row = try row.integer(1)
+                    next = position
+                    return false
+                }
+                due.append(try row.grain(2))
+                return true
             }
-            due.append(try row.grain(2))
-            return true
         }
         return (due, next)
     }
 
-    /// Passes the matching grains to a closure in the order of their times, until it returns `false`.
+    /// Passes the matching grains to a closure in the order of their times, until it returns `false`. The closure
+    /// must not use the store.
     package func search(_ filter: ListingFilter, _ receive: (GrainID, Timestamp) -> Bool) throws(StoreError) {
         let (attributes, grainIndex) = try plan(filter)
         let usesAttribute = grainIndex == nil
         let time = usesAttribute ? "a.at" : "g.at"
         var conditions = ["\(time) >= ?", "\(time) <= ?"]
-        var values: [Database.Value] = [.time(filter.earliest), .time(filter.latest)]
+        var values: StatementArguments = [filter.earliest.millisecondsSinceEpoch, filter.latest.millisecondsSinceEpoch]
         for (index, attribute) in attributes.enumerated() {
             conditions.append(
                 usesAttribute && index == 0
-                    ? "a.name = ? AND a.value = ?"
-                    : "EXISTS (SELECT 1 FROM attributes WHERE grain = g.id AND name = ? AND value = ?)")
-            values += [.text(attribute.key), .text(attribute.value)]
+                    ? "a.name = CAST(? AS TEXT) AND a.value = CAST(? AS TEXT)"
+                    : "EXISTS (SELECT 1 FROM attributes WHERE grain = g.id AND \(StateStore.attributeCondition))")
+            values += [attribute.key.sqlText, attribute.value.sqlText]
         }
         let columns = [
             ("type", filter.type), ("tenant", filter.tenant?.name), ("name", filter.name), ("status", filter.status),
             ("owner", filter.owner),
         ]
         for case (let column, let value?) in columns {
-            conditions.append("g.\(column) = ?")
-            values.append(.text(value))
+            conditions.append("g.\(column) = CAST(? AS TEXT)")
+            values += [value.sqlText]
         }
         if filter.awaitsApproval { conditions.append("awaits_approval = 1") }
         if filter.tenant ?? .none != .none { conditions.append("tenant <> ''") }
         let tables =
             grainIndex.map { "grains g INDEXED BY \($0)" }
             ?? "attributes a INDEXED BY by_attribute CROSS JOIN grains g ON g.id = a.grain"
-        try database.run(
+        let query =
             "SELECT g.key, \(time) FROM \(tables) WHERE \(conditions.joined(separator: " AND ")) "
-                + "ORDER BY \(time) \(filter.isOldestFirst ? "ASC" : "DESC")",
-            values
-        ) { row throws(StoreError) in receive(try row.grain(0), row.time(1)) }
+            + "ORDER BY \(time) \(filter.isOldestFirst ? "ASC" : "DESC")"
+        try access { database in
+            try database.scan(query, values) { try receive($0.grain(0), $0.time(1)) }
+        }
     }
 
     /// Chooses the index that a search scans. SQLite cannot choose well, because the store keeps no statistics.
@@ -244,22 +295,27 @@ package final class StateStore {
         guard !filter.attributes.isEmpty, !filter.awaitsApproval else { return (Array(filter.attributes), index) }
         var counted: [(count: Int64, key: String, value: String)] = []
         for (key, value) in filter.attributes {
-            let count = try estimate("attributes WHERE name = ? AND value = ?", [.text(key), .text(value)])
+            let count = try estimate("attributes WHERE \(StateStore.attributeCondition)", [key.sqlText, value.sqlText])
             counted.append((count, key, value))
         }
         counted.sort { ($0.count, $0.key) < ($1.count, $1.key) }
         var rarest: (count: Int64, index: String?) = (counted[0].count, nil)
         let columns = [("owner", filter.owner), ("status", filter.status), ("name", filter.name)]
         for case (let column, let value?) in columns {
-            let count = try estimate("grains INDEXED BY by_\(column) WHERE \(column) = ?", [.text(value)])
+            let count = try estimate(
+                "grains INDEXED BY by_\(column) WHERE \(column) = CAST(? AS TEXT)", [value.sqlText])
             if count < rarest.count { rarest = (count, "by_\(column)") }
         }
         return (counted.map { ($0.key, $0.value) }, rarest.index)
     }
 
     /// Counts the entries of an index, and stops at a number that takes well under a millisecond to reach.
-    private func estimate(_ source: String, _ values: [Database.Value]) throws(StoreError) -> Int64 {
-        try database.rows("SELECT count(*) FROM (SELECT 1 FROM \(source) LIMIT 2000)", values) { $0.integer(0) }[0]
+    private func estimate(_ source: String, _ values: StatementArguments) throws(StoreError) -> Int64 {
+        try access { database in
+            try database.rows("SELECT count(*) FROM (SELECT 1 FROM \(source) LIMIT 2000)", values) {
+                try $0.integer(0)
+            }[0]
+        }
     }
 }
 
@@ -274,30 +330,32 @@ extension StoredTotals {
     }
 }
 
-extension Database.Value {
-    static func key(of grain: GrainID) -> Self { .blob(Bytes(grain.description.utf8)) }
-    static func time(_ time: Timestamp?) -> Self { .integer(time?.millisecondsSinceEpoch) }
+extension GrainID {
+    /// The value of the `key` column.
+    var storedKey: Data { Data(description.utf8) }
 }
 
-extension [Database.Value] {
-    /// Returns the checksum and the value, for two adjacent columns.
-    static func checked(_ value: Bytes?) -> Self { [.integer(value.map { Int64(murmur2($0)) }), .blob(value)] }
+extension ArraySlice<UInt8> {
+    var blob: Data { Data(self) }
+    var checksum: Int64 { Int64(murmur2(self)) }
 }
 
-extension Database.Row {
-    fileprivate func time(_ column: Int32) -> Timestamp { Timestamp(millisecondsSinceEpoch: integer(column)) }
+extension Row {
+    fileprivate func time(_ column: Int) throws -> Timestamp { Timestamp(millisecondsSinceEpoch: try integer(column)) }
 
-    fileprivate func grain(_ column: Int32) throws(StoreError) -> GrainID {
-        guard let grain = try? GrainID(parsing: text(column)) else {
+    fileprivate func grain(_ column: Int) throws -> GrainID {
+        let key = try text(column)
+        do {
+            return try GrainID(parsing: key)
+        } catch {
             throw StoreError(.corrupt, "A grain's key is invalid.")
         }
-        return grain
     }
 
     /// Returns the value that follows its checksum.
-    fileprivate func checkedValue(_ column: Int32) throws(StoreError) -> Bytes? {
-        let value = blob(column + 1)
-        guard optionalInteger(column) == value.map({ Int64(murmur2($0)) }) else {
+    fileprivate func checkedValue(_ column: Int) throws -> Bytes? {
+        let value: Bytes? = try hasNull(atIndex: column + 1) ? nil : bytes(column + 1)[...]
+        guard try optionalInteger(column) == value?.checksum else {
             throw StoreError(.corrupt, "A value does not match its checksum.")
         }
         return value

@@ -107,6 +107,37 @@ import Testing
     }
 
     /// Each filter has a different rarest condition, so each search scans a different index.
+    @Test(arguments: ["", "ann", "ann\0", "ann\0a"])
+    func searchDistinguishesEmptyTextAndNULCharacters(text: String) throws {
+        let store = try open()
+        for other in ["", "ann", "ann\0", "ann\0a"] {
+            let listing = Listing(
+                name: "Order", status: "running", owner: other, at: time(1), awaitsApproval: false,
+                attributes: ["buyer": other])
+            try write(["length-\(other.count)": put("", listing: listing)], to: store)
+        }
+        var byOwner = ListingFilter(type: "workflow")
+        var byAttribute = byOwner
+        byOwner.owner = text
+        byAttribute.attributes = ["buyer": text]
+        for filter in [byOwner, byAttribute] {
+            var keys: [String] = []
+            try store.search(filter) { grain, _ in
+                keys.append(grain.key)
+                return true
+            }
+            #expect(keys == ["length-\(text.count)"])
+        }
+    }
+
+    @Test func emptyValuesDifferFromMissingValues() throws {
+        let store = try open()
+        try write(["a": put("", page: "")], to: store)
+        let grain = try store.read(id("a"))
+        #expect(grain.record?.isEmpty == true)
+        #expect(grain.pages.map(\.value.count) == [0])
+    }
+
     @Test func searchAppliesAllConditionsWhicheverIsRarest() throws {
         let store = try open()
         let grains = (0..<30).map { number in
