@@ -58,10 +58,8 @@ package final class TaskLeases: Sendable {
     }
 
     private func start(of ticket: TaskBoard.Ticket, _ task: AgentTask) -> Start {
-        // FNV-1a. The assignment distinguishes a retried call from a redelivery to the same process.
-        let hash = task.taskId.utf8.reduce(0x811c_9dc5 ^ UInt32(truncatingIfNeeded: task.attempts)) {
-            ($0 ^ UInt32($1)) &* 0x0100_0193
-        }
+        // The assignment distinguishes a retried call from a redelivery to the same process.
+        let hash = fnv1a32(task.taskId.utf8, seed: UInt32(truncatingIfNeeded: task.attempts))
         return Start(
             offset: ticket.record.offset, hash: Int64(hash), lease: "\(startTime) \(ticket.assignment) \(worker)")
     }

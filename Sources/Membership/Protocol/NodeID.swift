@@ -12,9 +12,7 @@ package struct NodeID: Hashable, Sendable, Comparable, CustomStringConvertible {
 
     package init(_ name: String) {
         self.name = name
-        var hash: UInt64 = 0xcbf2_9ce4_8422_2325
-        for byte in name.utf8 { hash = (hash ^ UInt64(byte)) &* 0x100_0000_01b3 }
-        key = mixed(hash)
+        key = mixed(fnv1a64(name.utf8))
     }
 
     package static func == (left: NodeID, right: NodeID) -> Bool { left.key == right.key && left.name == right.name }

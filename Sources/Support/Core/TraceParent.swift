@@ -39,8 +39,7 @@ package struct TraceParent: Sendable, Hashable {
     /// Returns a context whose span id is derived from a name, so that any node can compute the id without receiving
     /// it.
     package func child(named name: String) -> TraceParent {
-        var hash: UInt64 = 0xCBF2_9CE4_8422_2325
-        for byte in "\(traceID) \(name)".utf8 { hash = (hash ^ UInt64(byte)) &* 0x100_0000_01B3 }
+        let hash = fnv1a64("\(traceID) \(name)".utf8)
         var child = self
         child.spanID = Hexadecimal.text(of: max(hash, 1))
         return child

@@ -1,3 +1,4 @@
+import OrchestraCore
 import Testing
 
 @testable import OrchestraPlacement
@@ -105,9 +106,7 @@ import Testing
                 PlacementCandidate(id: "silo-\($0)", weight: UInt32(50 + $0 % 4 * 50))
             })
         let lines = zip(placement.assignment, placement.firstStandbys).map { "\($0 ?? "")/\($1 ?? "")\n" }
-        // FNV-1a.
-        let hash = lines.joined().utf8.reduce(0xcbf2_9ce4_8422_2325 as UInt64) { ($0 ^ UInt64($1)) &* 0x0100_0000_01b3 }
-        #expect(hash == checksum)
+        #expect(fnv1a64(lines.joined().utf8) == checksum)
     }
 
     /// Returns the last digit of each ID, joined into one string.

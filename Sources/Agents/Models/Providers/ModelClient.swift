@@ -211,7 +211,7 @@ public final class ModelClient: ChatCompletion, EmbeddingModel {
     /// Returns the identifier for provider data. It contains a hash of the URL, because callers can read the journal.
     private func tag(_ profile: ProviderProfile) -> String {
         let address = Secrets.hidingCredentials(in: configuration.url).withoutTrailingSlashes
-        let hash = address.utf8.reduce(0x811c_9dc5 as UInt32) { ($0 ^ UInt32($1)) &* 0x0100_0193 }
+        let hash = fnv1a32(address.utf8)
         return "\(profile.name)/\(profile.api.rawValue)/\(String(hash, radix: 16))"
     }
 

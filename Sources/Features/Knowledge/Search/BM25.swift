@@ -1,4 +1,5 @@
 import Foundation
+import OrchestraCore
 
 /// The text analysis and the parameters of keyword search, which all stores share.
 ///
@@ -73,7 +74,7 @@ public enum BM25 {
 
     /// The 64-bit FNV-1a hash.
     private static func hash(_ bytes: [UInt8]) -> Int64 {
-        Int64(bitPattern: bytes.reduce(0xcbf2_9ce4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 })
+        Int64(bitPattern: fnv1a64(bytes))
     }
 
     /// Removes plural and verb endings, after step 1 of Porter's *An algorithm for suffix stripping* (1980).

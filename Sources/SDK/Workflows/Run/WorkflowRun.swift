@@ -74,10 +74,7 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
         self.validator = validator
         self.threads = threads
         now = startedAt
-        // FNV-1a of the workflow's id.
-        random = environment.id.utf8.reduce(0xcbf2_9ce4_8422_2325 ^ UInt64(truncatingIfNeeded: seed)) {
-            ($0 ^ UInt64($1)) &* 0x100_0000_01b3
-        }
+        random = fnv1a64(environment.id.utf8, seed: UInt64(truncatingIfNeeded: seed))
     }
 
     // MARK: Called from a turn
