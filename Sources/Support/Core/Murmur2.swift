@@ -5,7 +5,7 @@
 ///
 /// - Parameter bytes: The serialized key.
 /// - Returns: The signed 32-bit hash. For example, the hash of `foobar` is -790332482.
-public func murmur2(_ bytes: some Collection<UInt8>) -> Int32 {
+package func murmur2(_ bytes: some Collection<UInt8>) -> Int32 {
     bytes.withContiguousStorageIfAvailable { hash($0) } ?? Array(bytes).withUnsafeBufferPointer { hash($0) }
 }
 
