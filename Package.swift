@@ -253,7 +253,8 @@ let package = Package(
         // The web UI. Clang embeds its files in the executable.
         .target(name: "OrchestraWebUI", path: "Sources/Gateway/WebUI", exclude: ["www"]),
 
-        // The development replacements for Kafka and its schema registry.
+        // The development replacements for a language model, Kafka and its schema registry.
+        module("Summarizer", ["OrchestraCore"], path: "Sources/Development/Summarizer"),
         module(
             "LocalBroker",
             ["OrchestraCore", "OrchestraSQLite", deque, grdb, lifecycle, logging, metrics, nio, nioPosix],

@@ -3,6 +3,7 @@ import OrchestraCore
 import OrchestraGrains
 import OrchestraKernel
 import OrchestraModels
+import OrchestraSummarizer
 
 /// Sends the model requests of one task. It applies the agent's limits, streams to listeners and tries the fallbacks.
 struct ModelRequester {

@@ -1,3 +1,5 @@
+import OrchestraSummarizer
+
 /// The fallback model that workers use if no language model is configured. It wraps an extractive summarizer.
 ///
 /// It ignores instructions and never calls tools. It summarizes the prompt's `input` argument or, if there is none, the

@@ -1,4 +1,5 @@
-import OrchestraModels
+import OrchestraCore
+import OrchestraSummarizer
 
 /// The length of a text in characters, words, sentences, lines and reading time.
 package struct TextStatistics: Sendable, Hashable, Codable, FunctionValue {
@@ -16,37 +17,24 @@ package struct TextStatistics: Sendable, Hashable, Codable, FunctionValue {
 
     /// Computes the statistics of a text.
     package init(_ text: String) {
-        let outline = TextOutline(text)
-        let bytes = Array(text.utf8)
         var spacedWords = 0
         var unspacedCharacters = 0
-        var isInWord = false
-        var index = 0
-        while index < bytes.count {
-            let (scalar, length) = bytes.scalar(at: index)
-            let kind = ScalarKind(scalar)
-            switch kind {
-            case .letter, .digit:
-                if !isInWord { spacedWords += 1 }
-                isInWord = true
-            case .unspaced:
+        TextSegmentation.forEachWord(in: text[...]) { word in
+            if word.unicodeScalars.first?.isUnspaced == true {
                 unspacedCharacters += 1
-                isInWord = false
-            case .other:
-                // An apostrophe or hyphen inside a word does not end it.
-                let joins = scalar == 0x27 || scalar == 0x2019 || scalar == 0x2d
-                isInWord =
-                    isInWord && joins && index + length < bytes.count
-                    && ScalarKind(bytes.scalar(at: index + length).value) == .letter
-            case .space:
-                isInWord = false
+            } else {
+                spacedWords += 1
             }
-            index += length
         }
+        var sentenceCount = 0
+        TextSegmentation.forEachSentence(in: text) { _ in sentenceCount += 1 }
+        let lineBreaks = text.utf8.count { $0 == .newline }
+        let endsInsideLine = !text.isEmpty && text.utf8.last != .newline
+
         characters = text.count
         words = spacedWords + unspacedCharacters
-        sentences = outline.sentences.count
-        lines = outline.lineCount
+        sentences = sentenceCount
+        lines = endsInsideLine ? lineBreaks + 1 : lineBreaks
         readingSeconds = Int((Double(spacedWords) / 238 * 60 + Double(unspacedCharacters) / 500 * 60).rounded(.up))
     }
 

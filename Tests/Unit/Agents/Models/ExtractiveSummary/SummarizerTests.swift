@@ -1,4 +1,5 @@
 import OrchestraCore
+import OrchestraSummarizer
 import OrchestraTestSupport
 import Testing
 
@@ -12,11 +13,16 @@ struct SummarizerTests {
 
     static let article = sampleArticle
 
+    private static func sentences(in text: String) -> [String] {
+        var sentences: [String] = []
+        TextSegmentation.forEachSentence(in: text) { sentences.append(String($0)) }
+        return sentences
+    }
+
     @Test("selects informative whole sentences and keeps their order")
     func article() {
         let summary = summarizer.summarize(Self.article)
-        let outline = TextOutline(summary)
-        let sentences = outline.sentences.map { outline.text(of: $0) }
+        let sentences = Self.sentences(in: summary)
         #expect((2...6).contains(sentences.count))
         var rest = Self.article[...]
         for sentence in sentences {
@@ -37,7 +43,7 @@ struct SummarizerTests {
     }
 
     @Test(
-        "reports an empty text", arguments: ["", " ", "\n\n\t\n", "\0\0", "\u{FEFF}", "---\n\n===\n"])
+        "reports an empty text", arguments: ["", " ", "\n\n\t\n", "\0\0", "\u{FEFF}"])
     func empty(_ text: String) {
         #expect(summarizer.summarize(text) == "The text is empty: there is nothing to summarize.")
     }
@@ -48,6 +54,7 @@ struct SummarizerTests {
         #expect(summary.hasPrefix("The text has no words to summarize: 😀👩‍👩‍👧‍👦🇩🇪"))
         #expect(summary.count < 200)
         #expect(summarizer.summarize("?!").hasPrefix("The text has no words"))
+        #expect(summarizer.summarize("---\n\n===\n").hasPrefix("The text has no words"))
     }
 
     @Test(
@@ -103,48 +110,26 @@ struct SummarizerTests {
             ("Wait... what happened? no idea", ["Wait... what happened? no idea"]),
         ])
     func segmentation(_ text: String, _ expected: [String]) {
-        let outline = TextOutline(text)
-        #expect(outline.sentences.map { outline.text(of: $0) } == expected)
+        #expect(Self.sentences(in: text) == expected)
     }
 
-    @Test("parses Markdown and removes its markup")
-    func markdown() {
-        let text = """
-            # The **tool**
-
-            [![build](https://x/y.svg)](https://x)
-            <p align="center">
-
-            The tool [reads](https://example.com/a_b) files and `writes` them.
-            It is **fast**.
-            ![shot](a.png)
-
-            ```sh
-            make up
-            ```
-
-            | a | b |
-            |---|---|
-
-            - First item. More of it.
-            2. Second item
-            > A quote.
-            """
-        let outline = TextOutline(text)
-        let sentences = outline.sentences.map { "\($0.kind): \(outline.text(of: $0))" }
-        #expect(
-            sentences == [
-                "heading: The tool", "prose: The tool reads files and writes them.", "prose: It is fast.",
-                "code: make up",
-                "table: | a | b |", "table: |---|---|", "listItem: First item.", "listItem: More of it.",
-                "listItem: Second item", "prose: A quote.",
-            ])
-        let summary = summarizer.summarize(text)
-        #expect(!summary.contains("make up"))
-        #expect(!summary.contains("["))
+    @Test(
+        "selects the first sentence of the short texts in the documentation and the chaos tests",
+        arguments: [
+            ("Kafka is a log.", " Grains are actors. Agents do the work."),
+            ("Token 7-12 marks this text.", " It was posted while processes die. All of it must complete."),
+        ])
+    func firstSentence(_ first: String, _ rest: String) {
+        #expect(summarizer.summarize(first + rest) == first)
     }
 
-    @Test("summarizes a text of only code by selecting lines")
+    @Test("reads only the first mebibyte")
+    func inputLimit() {
+        let text = "Start." + String(repeating: " ", count: 1 << 20) + String(repeating: "Ants like ants. ", count: 9)
+        #expect(summarizer.summarize(text) == "Start.")
+    }
+
+    @Test("summarizes a text of only code")
     func code() {
         let summary = summarizer.summarize(
             "int main() {\n  return compute(1, 2);\n}\nint compute(int a, int b) {\n  return a + b;\n}\n")
@@ -157,7 +142,7 @@ struct SummarizerTests {
         #expect(text.utf8.count > 1_000_000)
         var summary = ""
         let time = threadCPUTime { summary = summarizer.summarize(text) }
-        // The limit is for debug builds. Release builds are about 50 times faster.
+        // The limit is for debug builds.
         #expect(time < .seconds(20))
         #expect(summary.contains("bridge"))
     }
