@@ -51,12 +51,41 @@ package struct Payload: Codable, Sendable, Hashable {
     ///   - origin: The workflow and step that a fork was made from. See ``StartWorkflow/origin``.
     package func digest(of workflow: String, at instant: Timestamp? = nil, origin: String? = nil) -> String {
         var bytes = Bytes(text.utf8)
-        if isJSON, let value = try? JSONValue(parsing: bytes), let sorted = try? MessageCoding.encode(value) {
+        if isJSON, let value = try? JSONValue(parsing: bytes), let sorted = try? Payload.sortedJSON(value) {
             bytes = sorted
         }
         if let instant { bytes += [0] + Bytes("at \(instant.millisecondsSinceEpoch)".utf8) }
         if let origin { bytes += [0] + Bytes("from \(origin)".utf8) }
         return Hexadecimal.text(of: SHA256.hash(data: Bytes(workflow.utf8) + [0] + bytes))
+    }
+
+    /// Returns the JSON that a digest is computed from. Digests are stored, so these bytes must never change.
+    ///
+    /// Members are sorted by their escaped names. `JSONEncoder` sorts by the unescaped names, which gives another order
+    /// if a name contains a quote or a control character.
+    private static func sortedJSON(_ value: JSONValue) throws -> Bytes {
+        if let elements = value.arrayValue {
+            let texts = try elements.map(sortedJSON)
+            return enclose(texts, opening: "[", closing: "]")
+        }
+        guard let object = value.objectValue else { return try MessageCoding.encode(value) }
+        var members: [(escapedName: Bytes, text: Bytes)] = []
+        for (name, member) in object {
+            let quotedName = try MessageCoding.encode(name)
+            var text = quotedName
+            text.append(UInt8(ascii: ":"))
+            text += try sortedJSON(member)
+            members.append((escapedName: quotedName.dropFirst().dropLast(), text: text))
+        }
+        members.sort { $0.escapedName.lexicographicallyPrecedes($1.escapedName) }
+        return enclose(members.map(\.text), opening: "{", closing: "}")
+    }
+
+    private static func enclose(_ texts: [Bytes], opening: Unicode.Scalar, closing: Unicode.Scalar) -> Bytes {
+        var bytes: Bytes = [UInt8(ascii: opening)]
+        bytes.append(contentsOf: texts.joined(separator: [UInt8(ascii: ",")]))
+        bytes.append(UInt8(ascii: closing))
+        return bytes
     }
 
     /// Decodes a workflow from its input, which is a JSON object with the workflow's properties.
