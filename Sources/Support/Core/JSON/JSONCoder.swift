@@ -4,13 +4,10 @@
     import Foundation
 #endif
 
-/// Encodes and decodes `Codable` values as JSON two to three times as fast as Foundation.
-///
-/// The results match those of Foundation's coders with sorted keys. For unusual or invalid input, the fast path stops
-/// and Foundation starts over, so Foundation determines the result or error.
+/// Foundation's JSON coders, with the settings that Orchestra uses for messages and stored values.
 enum JSONCoder {
     /// Dates are RFC 3339 text. A date outside that format's years is a number of seconds since 2001, as in Foundation.
-    static let dateEncoding = JSONEncoder.DateEncodingStrategy.custom { date, encoder in
+    private static let dateEncoding = JSONEncoder.DateEncodingStrategy.custom { date, encoder in
         try date.rfc3339?.encode(to: encoder) ?? date.encode(to: encoder)
     }
     private static let encoder: JSONEncoder = {
@@ -23,6 +20,8 @@ enum JSONCoder {
         let decoder = JSONDecoder()
         decoder.dateDecodingStrategy = .custom { decoder in
             let value = try decoder.singleValueContainer()
+            // A failed attempt is slow, so the usual form comes first. The code below reports any error.
+            if let text = try? value.decode(String.self), let date = Date(rfc3339: text) { return date }
             if let seconds = try? value.decode(Double.self) {
                 let date = Date(timeIntervalSinceReferenceDate: seconds)
                 // Any other number is ambiguous: most callers would mean seconds or milliseconds since 1970.
@@ -39,30 +38,12 @@ enum JSONCoder {
     ///
     /// - Throws: The same errors as `JSONEncoder`.
     static func encode<Value: Encodable>(_ value: Value) throws -> Bytes {
-        try encodeQuickly(value) ?? Bytes(encoder.encode(value))
+        Bytes(try encoder.encode(value))
     }
 
     /// Decodes a value. Throws the same errors as `JSONDecoder`.
     static func decode<Value: Decodable>(_ type: Value.Type, from text: Bytes) throws -> Value {
-        if let value = decodeQuickly(type, from: text) { return value }
-        return try decoder.decode(type, from: Data(text))
-    }
-
-    /// Encodes a value on the fast path, or returns `nil` if Foundation must encode it.
-    static func encodeQuickly<Value: Encodable>(_ value: Value) -> Bytes? {
-        let text = JSONOutput()
-        guard (try? text.append(value)) != nil, !text.needsFallback else { return nil }
-        return text.bytes[...]
-    }
-
-    /// Decodes a value on the fast path, or returns `nil` if Foundation must decode it.
-    static func decodeQuickly<Value: Decodable>(_ type: Value.Type, from text: Bytes) -> Value? {
-        text.withUnsafeBufferPointer { text in
-            var input = JSONInput(text)
-            defer { if !isKnownUniquelyReferenced(&input) { input.keepText() } }
-            guard input.scan(), let value = try? input.decode(type, at: 0), !input.needsFallback else { return nil }
-            return value
-        }
+        try decoder.decode(type, from: Data(text))
     }
 }
 

@@ -102,7 +102,7 @@ extension [UInt8] {
 }
 
 /// Returns the offset of the next quote, backslash or control character, or the end of the text if there is none.
-@inlinable package func firstSpecialByte(in text: UnsafeBufferPointer<UInt8>, from start: Int) -> Int {
+private func firstSpecialByte(in text: UnsafeBufferPointer<UInt8>, from start: Int) -> Int {
     guard let bytes = text.baseAddress else { return start }
     var place = start
     // Test eight bytes at a time. Each subtraction sets the high bit of a byte that is zero or below 0x20.
