@@ -1,4 +1,5 @@
 import OrchestraTesting
+import Synchronization
 import Testing
 
 @testable import OrchestraAgents
@@ -18,6 +19,44 @@ import Testing
         #expect(try await chat.send("hello", messageID: "1") == "Good morning.")
         try await cluster.advance(by: .zero)
         #expect(try await chat.messages().count == 2)
+    }
+
+    /// Simulates a client that stalls before it reads the token stream or a workflow's status.
+    struct SlowReads: GrainCallHandler {
+        let cluster: any GrainCallHandler
+
+        func handle(_ request: GrainCallRequest) async throws(OrchestraError) -> GrainCallReply {
+            if request.grain.type == TokenStream.type || request.method == GetStatus.name {
+                do {
+                    try await Task.sleep(for: .milliseconds(200))
+                } catch {
+                    throw OrchestraError(.unavailable, "The call was cancelled.")
+                }
+            }
+            return try await cluster.handle(request)
+        }
+    }
+
+    @Test func clockWaitsForListenerThatIsSlowBetweenReads() async throws {
+        let requests = Mutex(0)
+        let model = ScriptedModel { _ in
+            let count = requests.withLock { count in
+                count += 1
+                return count
+            }
+            guard count > 3 else { throw ModelError(.connectionFailed, "connection refused", isRetriable: true) }
+            return "Good morning."
+        }
+        let cluster = try await TestCluster(agents: [Agent("desk", instructions: "Answer.")], model: model)
+        let client = OrchestraClient(handler: SlowReads(cluster: cluster.client.handler))
+        let delays = Mutex(0)
+        let answer = try await client.conversation("chat", with: "desk").send("hello") { event in
+            guard case .delayed = event else { return }
+            delays.withLock { $0 += 1 }
+            try await cluster.advance(by: .minutes(1))
+        }
+        #expect(answer == "Good morning.")
+        #expect(delays.withLock { $0 } == 1)
     }
 
     /// A worker keeps its reservation as long as it renews it. Elapsed time alone cannot expire the reservation,

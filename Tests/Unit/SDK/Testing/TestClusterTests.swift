@@ -245,4 +245,98 @@ import Testing
         let error = await #expect(throws: OrchestraError.self) { try await TestCluster(prompts: "/no/such/folder") }
         #expect(error?.code == .badConfiguration)
     }
+
+    // MARK: Slow machines
+
+    // The sleeps in these tests simulate a machine that stalls.
+
+    struct Stalling: Workflow {
+        var milliseconds: UInt32
+
+        func run(_ context: WorkflowContext) async throws -> String {
+            try await context.sleep(for: .minutes(1), step: "wait")
+            for _ in 0..<milliseconds / 100 { usleep(100_000) }
+            return "done"
+        }
+    }
+
+    /// A silo stops waiting for a function after 100 milliseconds, and abandons a turn after 2 seconds.
+    @Test(arguments: [200, 2_500] as [UInt32])
+    func advanceWaitsForWorkflowThatBlocksAfterTimer(milliseconds: UInt32) async throws {
+        let cluster = try await TestCluster(workflows: [Stalling.self])
+        let workflow = try await cluster.client.start(Stalling(milliseconds: milliseconds))
+        try await cluster.advance(by: .minutes(1))
+        #expect(try await workflow.status().status == .completed)
+    }
+
+    struct SlowGrain: Grain, Codable {
+        static let type: GrainType = "slow"
+        var count = 0
+
+        struct Add: GrainCommand { typealias Reply = Int }
+
+        static let handlers = Handlers<Self> {
+            Command(Add.self) { grain, _, _ in
+                try await Task.sleep(for: .milliseconds(2_500))
+                grain.count += 1
+                return grain.count
+            }
+        }
+    }
+
+    @Test func slowTurnExceedsNeitherItsOwnTimeoutNorThatOfItsCall() async throws {
+        let cluster = try await TestCluster(grains: [SlowGrain.self])
+        let grain = try cluster.client.grain(SlowGrain.self, key: "slow")
+        #expect(try await grain.send(SlowGrain.Add(), timeout: .milliseconds(100)) == 1)
+    }
+
+    struct Hurried: Workflow {
+        static let activity = Activity("slow") { (_: String, context) in
+            try await Task.sleep(for: .milliseconds(300))
+            return context.attempt
+        }
+
+        func run(_ context: WorkflowContext) async throws -> Int {
+            try await context.executeActivity(Hurried.activity, "", step: "slow", timeout: .milliseconds(100))
+        }
+    }
+
+    @Test func slowActivityDoesNotTimeOut() async throws {
+        let cluster = try await TestCluster(workflows: [Hurried.self], activities: [Hurried.activity])
+        #expect(try await cluster.client.start(Hurried()).result() == 1)
+    }
+
+    struct LargeOutput: Workflow {
+        func run(_ context: WorkflowContext) async throws -> String { String(repeating: "x", count: 1_200_000) }
+    }
+
+    /// The function needs other turns to store its output, so its own turn cannot wait for it.
+    @Test func blobTransferTakesNoVirtualTime() async throws {
+        let cluster = try await TestCluster(workflows: [LargeOutput.self])
+        let workflow = try await cluster.client.start(LargeOutput())
+        try await cluster.advance(by: .zero)
+        #expect(try await workflow.status().status == .completed)
+        #expect(cluster.blobCount == 1)
+    }
+
+    @Test func queryThatNothingCanAnswerTimesOut() async throws {
+        let cluster = try await TestCluster(grains: [Archive.self])
+        let archive = try cluster.client.grain(Archive.self, key: "empty")
+        let error = await #expect(throws: OrchestraError.self) {
+            _ = try await archive.query(Archive.Read(), timeout: .milliseconds(100), newerThan: 0)
+        }
+        #expect(error?.code == .deadlineExceeded)
+    }
+
+    @Test func advanceEndsWhenItsTaskIsCancelled() async throws {
+        let endless = Agent("writer") { _ in
+            try await Task.sleep(for: .seconds(600))
+            return ""
+        }
+        let cluster = try await TestCluster(agents: [endless])
+        try await cluster.client.start(Conversation(with: "writer", input: "Hello."))
+        let advancing = Task { try await cluster.advance(by: .minutes(1)) }
+        advancing.cancel()
+        await #expect(throws: CancellationError.self) { try await advancing.value }
+    }
 }
