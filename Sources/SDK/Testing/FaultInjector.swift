@@ -5,7 +5,7 @@ import OrchestraSilo
 import Synchronization
 
 /// The changes that a test cluster makes to an ordinary run: recorded tool results, and one simulated crash.
-final class Interference: Sendable {
+final class FaultInjector: Sendable {
     /// The kinds of boundary at which a process can crash. Each kind is counted separately, because concurrent work
     /// does not reach them in a fixed order.
     enum Boundary: CaseIterable {

@@ -17,12 +17,12 @@ final class TestAgents: Sendable {
     private let executions: [AgentPool: TaskExecution]
     private let log: MemoryLog
     private let codec: MemoryCodec
-    private let interference: Interference
+    private let faultInjector: FaultInjector
     private let state = Mutex(State())
 
     init(
         _ agents: [Agent], kernel: Kernel, cluster: OrchestraClient, log: MemoryLog, codec: MemoryCodec,
-        interference: Interference,
+        faultInjector: FaultInjector,
         now: @escaping @Sendable () -> Timestamp, logger: Logger
     ) {
         executions = Dictionary(grouping: agents, by: \.pool).reduce(into: [:]) { executions, entry in
@@ -32,11 +32,11 @@ final class TestAgents: Sendable {
         }
         self.log = log
         self.codec = codec
-        self.interference = interference
+        self.faultInjector = faultInjector
     }
 
     /// Whether every task has finished.
-    var isAtRest: Bool {
+    var isIdle: Bool {
         state.withLock { state in
             state.running == 0
                 && executions.keys.allSatisfy { pool in
@@ -72,7 +72,7 @@ final class TestAgents: Sendable {
                         state.withLock { $0.running += 1 }
                         group.addTask {
                             defer { self.state.withLock { $0.running -= 1 } }
-                            try await self.publish(self.interference.run(task, execution))
+                            try await self.publish(self.faultInjector.run(task, execution))
                         }
                     }
                 }

@@ -47,19 +47,19 @@ extension TestCluster {
         in makeCluster: () async throws -> TestCluster, scenario: (TestCluster) async throws -> Outcome
     ) async throws -> CrashReport<Outcome> {
         let first = try await makeCluster()
-        first.world.interference.plan(crashAt: nil)
+        first.world.faultInjector.plan(crashAt: nil)
         var report = CrashReport(expected: try await scenario(first))
-        let counts = first.world.interference.counts
+        let counts = first.world.faultInjector.counts
         await first.world.end()
-        for boundary in Interference.Boundary.allCases {
+        for boundary in FaultInjector.Boundary.allCases {
             for number in stride(from: 1, through: counts[boundary] ?? 0, by: 1) {
                 let cluster = try await makeCluster()
-                cluster.world.interference.plan(crashAt: (boundary, number))
+                cluster.world.faultInjector.plan(crashAt: (boundary, number))
                 let outcome: Result<Outcome, any Error>
                 do { outcome = .success(try await scenario(cluster)) } catch { outcome = .failure(error) }
                 try Task.checkCancellation()
                 // The silo may have combined commits differently, so that this run had fewer of them.
-                let crash = cluster.world.interference.crash
+                let crash = cluster.world.faultInjector.crash
                 await cluster.world.end()
                 report.crashCount += crash == nil ? 0 : 1
                 if (try? outcome.get()) != report.expected {

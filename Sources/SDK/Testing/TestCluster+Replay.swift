@@ -52,7 +52,7 @@ extension TestCluster {
         try await self.init(
             grains: grains, workflows: workflows, agents: agents, activities: activities + doubles,
             model: ScriptedModel(replaying: run))
-        if !runsTools { world.interference.answerTools(from: run.toolCalls) }
+        if !runsTools { world.faultInjector.answerTools(from: run.toolCalls) }
     }
 
     /// Starts a recorded run with its input, and repeats its messages, signals and approval decisions.

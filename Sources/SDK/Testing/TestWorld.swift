@@ -45,7 +45,7 @@ final class TestWorld: GrainCallHandler {
     private let limits: GrainLimits
     private let logger = Logger(label: "orchestra.testing") { _ in SwiftLogNoOpLogHandler() }
     private let state = Mutex(State())
-    let interference = Interference()
+    let faultInjector = FaultInjector()
 
     init(
         model: any ChatCompletion, prompts: String?, embeddingModel: (any EmbeddingModel)?,
@@ -63,7 +63,7 @@ final class TestWorld: GrainCallHandler {
         kernel.embeddingModel = embeddingModel
         kernel.use(vectorStore)
         self.kernel = kernel
-        log.setFaultPlan { [interference] in interference.fault(of: $0) }
+        log.setFaultPlan { [faultInjector] in faultInjector.fault(of: $0) }
     }
 
     var now: Timestamp { state.withLock { $0.now } }
@@ -109,7 +109,7 @@ final class TestWorld: GrainCallHandler {
         let client = OrchestraClient(handler: self, blobStore: blobStore)
         catalog.blobs.connect(client)
         let workers = TestAgents(
-            builtIn + agents, kernel: kernel, cluster: client, log: log, codec: codec, interference: interference,
+            builtIn + agents, kernel: kernel, cluster: client, log: log, codec: codec, faultInjector: faultInjector,
             now: { [weak self] in self?.now ?? .now }, logger: logger)
         let failure = Mutex<(any Error)?>(nil)
         let serving = Task {
@@ -209,7 +209,7 @@ final class TestWorld: GrainCallHandler {
             do throws(OrchestraError) {
                 return try await silo.handle(request)
             } catch {
-                guard interference.crash != nil, [.unavailable, .outcomeUnknown].contains(error.code),
+                guard faultInjector.crash != nil, [.unavailable, .outcomeUnknown].contains(error.code),
                     ContinuousClock.now < end, (try? await Task.sleep(for: TestWorld.pollInterval)) != nil
                 else { throw error }
             }
@@ -220,11 +220,11 @@ final class TestWorld: GrainCallHandler {
 
     /// Returns whether the cluster is idle. This runs on the silo's executor, so the silo cannot change before the
     /// caller acts.
-    private func isAtRest(_ silo: isolated Silo, calls: Int) -> Bool {
-        guard let agents = state.withLock({ $0.agents }), agents.isAtRest,
+    private func isIdle(_ silo: isolated Silo, calls: Int) -> Bool {
+        guard let agents = state.withLock({ $0.agents }), agents.isIdle,
             state.withLock({ $0.blobs })?.isIdle == true
         else { return false }
-        return silo.isAtRest(calls: calls) { log.end($0) }
+        return silo.isIdle(calls: calls) { log.end($0) }
     }
 
     /// Advances the clock to the next timer if the cluster is idle and a call is waiting.
@@ -232,7 +232,7 @@ final class TestWorld: GrainCallHandler {
     /// A test that streams an agent's output may react to it, so only short delays are skipped while it does.
     private func passTime(_ silo: isolated Silo) {
         let waiting = state.withLock { $0.calls }
-        guard waiting > 0, isAtRest(silo, calls: waiting), let next = silo.nextTimer else { return }
+        guard waiting > 0, isIdle(silo, calls: waiting), let next = silo.nextTimer else { return }
         // Check again under the lock, so that the clock does not jump ahead of a call that has just started.
         let hasMoved = state.withLock { state in
             let isListening = state.listeners > 0 || state.listenedAt + .milliseconds(100) >= .now
@@ -254,7 +254,7 @@ final class TestWorld: GrainCallHandler {
     ///
     /// - Returns: `true` if all work up to `end` is done, `false` if the clock moved, or `nil` if the cluster is busy.
     private func step(toward end: Timestamp, _ silo: isolated Silo) -> Bool? {
-        guard isAtRest(silo, calls: state.withLock { $0.calls }) else { return nil }
+        guard isIdle(silo, calls: state.withLock { $0.calls }) else { return nil }
         let due = silo.nextTimer.flatMap { $0 <= end ? $0 : nil }
         guard due != nil || now < end else { return true }
         state.withLock { $0.now = max($0.now, due ?? end) }

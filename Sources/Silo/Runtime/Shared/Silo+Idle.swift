@@ -9,9 +9,9 @@ extension Silo {
     ///   - calls: The number of unanswered external calls. The silo is idle only if all of these calls are queries that
     ///     are waiting for a commit.
     ///   - end: A closure that returns the end offset of an input topic's partition.
-    package func isAtRest(calls: Int, end: @Sendable (TopicPartition) -> Int64) -> Bool {
+    package func isIdle(calls: Int, end: @Sendable (TopicPartition) -> Int64) -> Bool {
         let waiting = runtimes.reduce(0) { sum, runtime in sum + runtime.assumeIsolated { $0.partition.waiters.count } }
-        return isReady && waiting == calls && runtimes.allSatisfy { $0.assumeIsolated { $0.isAtRest(end) } }
+        return isReady && waiting == calls && runtimes.allSatisfy { $0.assumeIsolated { $0.isIdle(end) } }
     }
 
     /// The time at which the next reminder is due.
@@ -27,8 +27,8 @@ extension Silo {
 }
 
 extension PartitionRuntime {
-    fileprivate func isAtRest(_ end: (TopicPartition) -> Int64) -> Bool {
-        partition.isAtRest(at: now)
+    fileprivate func isIdle(_ end: (TopicPartition) -> Int64) -> Bool {
+        partition.isIdle(at: now)
             && context.catalog.inputTopics.allSatisfy {
                 partition.processedOffsets[$0, default: 0] >= end(TopicPartition(topic: $0, partition: number))
             }
@@ -36,7 +36,7 @@ extension PartitionRuntime {
 }
 
 extension Partition {
-    fileprivate mutating func isAtRest(at now: Now) -> Bool {
+    fileprivate mutating func isIdle(at now: Now) -> Bool {
         isServing && !isRunning && mailbox.isEmpty && events.isEmpty && pending.isEmpty
             && state.nextDue.map { $0 > state.time(at: now) } ?? true
     }
