@@ -20,6 +20,7 @@ package final class WorkflowCatalog: Sendable {
     let spans: SpanSink?
     /// The threads that run functions. If it is `nil`, a function runs on the thread of its turn.
     let threads: WorkflowThreads?
+    let watchdog: WorkflowWatchdog
     /// Whether every history event causes a full replay, as if the silo had just started.
     let alwaysReplays: Bool
     package let blobs: SiloBlobs
@@ -36,6 +37,7 @@ package final class WorkflowCatalog: Sendable {
     ///   - spans: Receives the spans of traced workflows.
     ///   - hasThreads: Whether functions run on dedicated threads, so that a blocking function does not delay other
     ///     grains.
+    ///   - watchdog: Determines when a turn stops waiting for a function.
     ///   - alwaysReplays: Whether every history event causes a full replay. Tests use this to check determinism.
     ///   - blobs: The silo's access to the blob store.
     ///   - observer: The connection to user sessions. By default, no built-in notifications are published.
@@ -44,7 +46,8 @@ package final class WorkflowCatalog: Sendable {
         _ workflows: [any Workflow.Type], agents: [String: TaskRoute] = [:], retention: Duration = .days(7),
         idleRetention: [String: Duration] = [:],
         logger: Logger = Logger(label: "orchestra.workflows"), spans: SpanSink? = nil, hasThreads: Bool = true,
-        alwaysReplays: Bool = false, blobs: SiloBlobs = SiloBlobs(), observer: (any WorkflowObserver)? = nil
+        watchdog: WorkflowWatchdog = .realTime, alwaysReplays: Bool = false, blobs: SiloBlobs = SiloBlobs(),
+        observer: (any WorkflowObserver)? = nil
     ) throws(OrchestraError) {
         self.agents = agents
         self.blobs = blobs
@@ -54,6 +57,7 @@ package final class WorkflowCatalog: Sendable {
         self.logger = logger
         self.spans = spans
         threads = hasThreads ? .shared : nil
+        self.watchdog = watchdog
         self.alwaysReplays = alwaysReplays
         var functions: [String: [WorkflowFunction]] = [:]
         for workflow in workflows.map({ WorkflowCatalog.erased($0) }) {

@@ -15,13 +15,19 @@ package final class SiloBlobs: Sendable {
     let quota: @Sendable (_ tenant: String) -> Int
     private let client = Mutex<OrchestraClient?>(nil)
     private let pending = Atomic(0)
+    private let onIdle: @Sendable () -> Void
     /// The objects to delete. If the queue is full, a blob's record requests the deletion again later.
     private let deletions = AsyncStream.makeStream(
         of: (objectKey: String, record: String).self, bufferingPolicy: .bufferingOldest(10_000))
 
-    package init(gracePeriod: Duration = .days(1), quota: @escaping @Sendable (String) -> Int = { _ in .max }) {
+    /// Creates a silo's access to blobs. `onIdle` is called whenever ``isIdle`` becomes `true`.
+    package init(
+        gracePeriod: Duration = .days(1), quota: @escaping @Sendable (String) -> Int = { _ in .max },
+        onIdle: @escaping @Sendable () -> Void = {}
+    ) {
         self.gracePeriod = gracePeriod
         self.quota = quota
+        self.onIdle = onIdle
     }
 
     /// Provides the client, which exists only after the silo does. Until then, values stay in records.
@@ -35,14 +41,18 @@ package final class SiloBlobs: Sendable {
     func delete(_ objectKey: String, record: String) {
         pending.add(1, ordering: .relaxed)
         if case .enqueued = deletions.continuation.yield((objectKey, record)) { return }
-        pending.subtract(1, ordering: .relaxed)
+        finishOperation()
+    }
+
+    private func finishOperation() {
+        if pending.subtract(1, ordering: .relaxed).newValue == 0 { onIdle() }
     }
 
     /// Deletes expired objects until the task is cancelled. This happens outside turns, because the store may be slow.
     package func run(logger: Logger) async {
         let failures = LogLimiter()
         for await (objectKey, record) in deletions.stream {
-            defer { pending.subtract(1, ordering: .relaxed) }
+            defer { finishOperation() }
             guard let cluster = client.withLock({ $0 }), let store = cluster.blobStore else { continue }
             do {
                 try await store.delete(objectKey)
@@ -66,7 +76,7 @@ package final class SiloBlobs: Sendable {
         let done = DispatchSemaphore(value: 0)
         let result = Mutex<Result<String, OrchestraError>>(.success(""))
         pending.add(1, ordering: .relaxed)
-        defer { pending.subtract(1, ordering: .relaxed) }
+        defer { finishOperation() }
         // The task is detached from the function's executor, and this thread owns it by waiting for it.
         Task.detached {
             let end = ContinuousClock.now + SiloBlobs.retryTime

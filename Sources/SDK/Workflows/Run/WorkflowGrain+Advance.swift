@@ -79,7 +79,7 @@ extension WorkflowGrain {
                         metadata: ["workflow": "\(turn.key)", "name": "\(state.workflow)", "after": "\(step)"])
                 }
                 if progress.hasThread { recordLongRun(run) }
-                checkLater(turn)
+                checkBusyRun(turn)
                 run.deliver(try record(results, &turn))
                 return try scheduleCheck(&turn)
             case .waiting, .ended:

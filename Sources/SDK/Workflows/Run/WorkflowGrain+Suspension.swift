@@ -78,6 +78,17 @@ extension WorkflowGrain {
         state.execution.checkAt = turn.now.advanced(by: backoff.next())
     }
 
+    /// Schedules the next check of a function that is still running.
+    mutating func checkBusyRun(_ turn: Turn) {
+        switch turn.workflows.watchdog {
+        case .realTime: checkLater(turn)
+        case .disabled:
+            // The silo keeps the cached run only if the turn changes the state, and the time may be the same as before.
+            state.execution.checks += 1
+            state.execution.checkAt = turn.now
+        }
+    }
+
     /// Records that the function has held its thread for so long that its turn continues without it.
     ///
     /// If the function traps after that, the crash cannot be attributed to a turn. Each such run is therefore counted

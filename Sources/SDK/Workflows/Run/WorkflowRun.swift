@@ -31,6 +31,7 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     let mailbox = RunMailbox()
     /// The threads that run the function. Without them, it runs on the thread of the turn.
     private let threads: WorkflowThreads?
+    let watchdog: WorkflowWatchdog
 
     private var body: WorkflowFunction.Body?
     private var task: Task<Void, Never>?
@@ -67,12 +68,13 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     /// - Parameter seed: Varies the random numbers between executions of the same workflow.
     init(
         _ body: @escaping WorkflowFunction.Body, environment: WorkflowEnvironment, startedAt: Timestamp,
-        validator: ReplayValidator, seed: Int = 0, threads: WorkflowThreads?
+        validator: ReplayValidator, seed: Int = 0, threads: WorkflowThreads?, watchdog: WorkflowWatchdog = .realTime
     ) {
         self.body = body
         self.environment = environment
         self.validator = validator
         self.threads = threads
+        self.watchdog = watchdog
         now = startedAt
         random = fnv1a64(environment.id.utf8, seed: UInt64(truncatingIfNeeded: seed))
     }
@@ -281,6 +283,8 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
         guard isCurrent, !isStopped, suspendingError == nil else { throw RunEvicted() }
         mailbox.setTransferring(true)
         defer { mailbox.setTransferring(false) }
+        // The transfer calls grains, whose turns cannot start until the turn that waits for this function has ended.
+        if watchdog == .disabled { mailbox.markLate(hasThread: true) }
         switch environment.blobs.transfer(for: key, body) {
         case .success(let text): return text
         case .failure(let error) where error.code == .tooLarge: throw error

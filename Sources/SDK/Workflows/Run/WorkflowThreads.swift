@@ -117,8 +117,8 @@ final class WorkflowThreads: TaskExecutor, @unchecked Sendable {
             if isIdle { alarm.wait() }
             Thread.sleep(forTimeInterval: 0.02)
             let (running, queued) = collectLateRuns()
-            for run in running { run.mailbox.markLate(hasThread: true) }
-            for run in queued { run.mailbox.markLate(hasThread: false) }
+            for run in running where run.watchdog == .realTime { run.mailbox.markLate(hasThread: true) }
+            for run in queued where run.watchdog == .realTime { run.mailbox.markLate(hasThread: false) }
         }
     }
 
