@@ -14,7 +14,7 @@ struct ConversationListener: Sendable {
         case event(ConversationEvent)
     }
 
-    private let cluster: OrchestraClient
+    let cluster: OrchestraClient
     let workflow: GrainReference<WorkflowGrain>
     private let stream: GrainReference<TokenStream>
     private let end: ContinuousClock.Instant

@@ -43,7 +43,7 @@ final class MemberListeners {
             }
         case .ended:
             guard let task = running.removeValue(forKey: member.workflowID) else { return }
-            await withTimeout(MemberListeners.drainTimeout) {
+            await withTimeout(MemberListeners.drainTimeout, clock: parent.cluster.clock) {
                 await withTaskCancellationHandler {
                     await task.value
                 } onCancel: {

@@ -27,6 +27,9 @@ package struct TaskExecution: Sendable {
     package let statistics = StatisticsRecorder()
     /// Lets a test cluster replace or interrupt tool calls.
     package var toolHook: ToolHook?
+    /// The real time that a task may run beyond its deadline. A test cluster sets it, because the deadlines of its
+    /// tasks are in virtual time.
+    package var extraTime = Duration.zero
     /// The time after which a running task is watched for cancellation. Most activities have finished by then.
     private static let watchDelay = Duration.milliseconds(200)
 
@@ -106,7 +109,7 @@ package struct TaskExecution: Sendable {
             return (result(task, startedAt, error: error), error)
         }
         let started = ContinuousClock.now
-        let deadline = started.advanced(by: timeLeft)
+        let deadline = started.advanced(by: timeLeft + extraTime)
         var context = AgentContext(
             taskID: task.taskId, workflowID: task.workflowId, workflow: task.workflow, input: task.input,
             attempt: Int(task.attempts) + 1, kernel: kernel, deadline: deadline, caller: caller, cluster: cluster)

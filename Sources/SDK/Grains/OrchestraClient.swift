@@ -19,6 +19,8 @@ public struct OrchestraClient: Sendable {
     package var listedOwner: String?
     /// The cluster's blob store, or `nil` if all values must fit into records.
     package var blobStore: (any BlobStore)?
+    /// The clock of the timeouts that span several calls.
+    package var clock = ClientClock.system
 
     /// Creates a client.
     ///

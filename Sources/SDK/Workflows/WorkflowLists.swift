@@ -174,12 +174,12 @@ extension OrchestraClient {
         var wanted = GrainSearch(WorkflowGrain.type, query: GetPendingApprovals.name, limit: limit)
         wanted.awaitsApproval = true
         wanted.isOldestFirst = true
-        let end = ContinuousClock.now + timeout
+        let end = clock.now() + timeout
         var found = ApprovalRequestList(requests: [], next: after, isIncomplete: false)
         repeat {
             do throws(OrchestraError) {
                 let (questions, next, isIncomplete) = try await search(
-                    wanted, [ApprovalRequest].self, found.next, end - .now)
+                    wanted, [ApprovalRequest].self, found.next, end - clock.now())
                 found.requests += questions.flatMap(\.self).filter { groups?.contains($0.approvers) ?? true }
                 found.next = next
                 found.isIncomplete = found.isIncomplete || isIncomplete
@@ -188,7 +188,7 @@ extension OrchestraClient {
                 guard error.code == .deadlineExceeded, found.next != after else { throw error }
                 return found
             }
-        } while found.next != nil && found.requests.count < limit && ContinuousClock.now < end
+        } while found.next != nil && found.requests.count < limit && clock.now() < end
             && found.requests.reduce(0, { $0 + $1.details.utf8.count }) < FoundGrains.maximumBytes / 2
         return found
     }
