@@ -62,6 +62,11 @@ package struct ConversationFollower: Sendable {
 
     /// Passes events to `receive` in order, and returns when the conversation has ended.
     package func run(_ receive: (Event) async throws -> Void) async throws {
+        // The scope has no readers, because the polls wait for `receive`, which may in turn wait for the clock.
+        try await ListenerScope.run(readers: [], reportsEvents: true) { try await self.forwardEvents(to: receive) }
+    }
+
+    private func forwardEvents(to receive: (Event) async throws -> Void) async throws {
         let (updates, continuation) = Updates.makeStream()
         try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }

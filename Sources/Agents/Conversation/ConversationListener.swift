@@ -59,6 +59,14 @@ struct ConversationListener: Sendable {
         }
     }
 
+    /// Whether the listener has an event handler.
+    var reportsEvents: Bool { onEvent != nil }
+
+    /// The readers that ``answer(to:from:)`` starts.
+    var readers: Set<ListenerScope.Reader> {
+        reportsEvents ? [.transcript, .tokens, .approvals, .status] : [.transcript]
+    }
+
     /// Subscribes to the token stream if there is an event handler. Call this method before sending the message.
     func subscribe() async throws(OrchestraError) {
         if onEvent != nil { _ = try await stream.send(TokenStream.Subscribe()) }
@@ -85,7 +93,7 @@ struct ConversationListener: Sendable {
                 let members = MemberListeners(of: self) { continuation.yield(.event($0)) }
                 defer { members.cancel() }
                 do {
-                    try await self.readLog(from: first) { entry in
+                    try await self.readLog(from: first, untilAnswerTo: message) { entry in
                         if self.onEvent != nil { await members.follow(entry) }
                         continuation.yield(.entry(entry))
                     }
@@ -94,11 +102,15 @@ struct ConversationListener: Sendable {
                 }
             }
             if onEvent != nil {
-                group.addTask { await self.readTokenStream { continuation.yield(.chunk($0)) } }
+                group.addTask {
+                    await ListenerScope.read(as: .tokens) {
+                        await self.readTokenStream { continuation.yield(.chunk($0)) }
+                    }
+                }
                 group.addTask { await self.renewSubscription() }
                 group.addTask {
                     var known: Set<String> = []
-                    await self.follow(GetPendingApprovals()) { requests in
+                    await self.follow(GetPendingApprovals(), as: .approvals) { requests in
                         for request in requests where known.insert(request.id).inserted {
                             continuation.yield(.event(.approvalRequested(request)))
                         }
@@ -106,7 +118,7 @@ struct ConversationListener: Sendable {
                 }
                 group.addTask {
                     var known: Set<String> = []
-                    await self.follow(GetStatus()) { status in
+                    await self.follow(GetStatus(), as: .status) { status in
                         guard !status.isFinished, let reason = status.error, known.insert(reason).inserted else {
                             return
                         }
@@ -170,7 +182,18 @@ struct ConversationListener: Sendable {
         }
     }
 
-    private func readLog(from first: Int, _ receive: (ConversationEntry) async -> Void) async throws {
+    /// Reads the transcript up to the page that contains the answer to a message.
+    private func readLog(
+        from first: Int, untilAnswerTo message: String, _ receive: (ConversationEntry) async -> Void
+    ) async throws {
+        try await ListenerScope.read(as: .transcript) {
+            try await self.pollLog(from: first, untilAnswerTo: message, receive)
+        }
+    }
+
+    private func pollLog(
+        from first: Int, untilAnswerTo message: String, _ receive: (ConversationEntry) async -> Void
+    ) async throws {
         var next: Int = first
         var version: UInt64? = nil
         while true {
@@ -181,6 +204,7 @@ struct ConversationListener: Sendable {
                 for entry in try await blobs.loadingMessages(of: found.page.elements, limit: .max) {
                     await receive(entry)
                 }
+                if found.page.elements.contains(where: { $0.replyTo == message }) { return }
                 next = found.page.first + found.page.elements.count
                 // Read the next page immediately if it exists. Otherwise wait for the transcript to change.
                 version = found.page.next == nil ? found.version : nil
@@ -215,7 +239,13 @@ struct ConversationListener: Sendable {
     }
 
     /// Runs a query on the workflow now, and again after each change.
-    private func follow<Query: GrainQuery>(_ query: Query, _ receive: (Query.Reply) -> Void) async {
+    private func follow<Query: GrainQuery>(
+        _ query: Query, as reader: ListenerScope.Reader, _ receive: (Query.Reply) -> Void
+    ) async {
+        await ListenerScope.read(as: reader) { await self.poll(query, receive) }
+    }
+
+    private func poll<Query: GrainQuery>(_ query: Query, _ receive: (Query.Reply) -> Void) async {
         var version: UInt64?
         while !Task.isCancelled {
             do throws(OrchestraError) {

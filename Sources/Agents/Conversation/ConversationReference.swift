@@ -117,7 +117,7 @@ public struct ConversationReference: Sendable {
         case .answered(let known):
             return (try known.answer(), known.usage ?? TokenUsage(inputTokens: 0, outputTokens: 0))
         }
-        let (entry, usage) = try await cluster.whileRunning(id) {
+        let (entry, usage) = try await cluster.whileRunning(id, listener: listener) {
             try await listener.answer(to: name, from: count)
         }
         return (try entry.answer(), usage)
@@ -244,7 +244,9 @@ extension OrchestraClient {
         let first = conversation.sanitizedHistory.count + 1
         let answer =
             if isLive {
-                try await whileRunning(id) { Optional(try await listener.answer(to: id, from: first)) }
+                try await whileRunning(id, listener: listener) {
+                    Optional(try await listener.answer(to: id, from: first))
+                }
             } else {
                 try await listener.answerAfterEnd(to: id, from: first)
             }
@@ -256,24 +258,29 @@ extension OrchestraClient {
         return usage
     }
 
-    /// Runs an operation for as long as the conversation is running.
+    /// Runs an operation that waits for a listener's answer, for as long as the conversation is running.
     ///
     /// - Throws: ``OrchestraError`` if the operation fails, or if the conversation fails or is cancelled first.
     fileprivate func whileRunning<Value: Sendable>(
-        _ id: String, _ wait: @escaping @Sendable () async throws -> Value
+        _ id: String, listener: ConversationListener, _ wait: @escaping @Sendable () async throws -> Value
     ) async throws -> Value {
         let workflow = try workflow(Conversation.self, id: id)
-        return try await withThrowingTaskGroup(of: Value?.self) { group in
-            defer { group.cancelAll() }
-            group.addTask { try await wait() }
-            group.addTask {
-                // Keep waiting while the conversation is suspended, because it answers after it is resumed.
-                for try await _ in workflow.changes {}
-                _ = try await workflow.result()
-                return nil
+        let readers = listener.readers.union([.workflowEnd])
+        return try await ListenerScope.run(readers: readers, reportsEvents: listener.reportsEvents) {
+            try await withThrowingTaskGroup(of: Value?.self, returning: Value.self) { group in
+                defer { group.cancelAll() }
+                group.addTask { try await wait() }
+                group.addTask {
+                    try await ListenerScope.read(as: .workflowEnd) {
+                        // Keep waiting while the conversation is suspended, because it answers after it is resumed.
+                        for try await _ in workflow.changes {}
+                        _ = try await workflow.result()
+                    }
+                    return nil
+                }
+                for try await value in group { if let value { return value } }
+                throw CancellationError()
             }
-            for try await value in group { if let value { return value } }
-            throw CancellationError()
         }
     }
 }

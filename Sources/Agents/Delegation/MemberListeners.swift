@@ -39,7 +39,10 @@ final class MemberListeners {
                 let listener = try? await parent.listener(ofMember: member.workflowID) { event in
                     if let event = member.forwarding(event) { await emit(event) }
                 }
-                _ = try? await listener?.answer(to: member.workflowID, from: firstEntry)
+                guard let listener else { return }
+                await ListenerScope.run(readers: listener.readers, reportsEvents: true) {
+                    _ = try? await listener.answer(to: member.workflowID, from: firstEntry)
+                }
             }
         case .ended:
             guard let task = running.removeValue(forKey: member.workflowID) else { return }
