@@ -167,8 +167,6 @@ package enum ConversationParts {
         EffectRecord.self, TokenStream.self, Quota.self, PausedTools.self, TaskStatistics.self,
     ]
     package static let workflows: [any Workflow.Type] = [Conversation.self, Consultation.self, ToolUse.self]
-    /// The grain type that clients long-poll while they stream a response.
-    package static let tokenStreamType = TokenStream.type
 }
 
 extension ToolLoop {

@@ -4,7 +4,8 @@ import OrchestraRecords
 import OrchestraSilo
 import Synchronization
 
-/// The changes that a test cluster makes to an ordinary run: recorded tool results, and one simulated crash.
+/// The changes that a test cluster makes to an ordinary run: recorded tool results, aborted transactions, and one
+/// simulated crash.
 final class FaultInjector: Sendable {
     /// The kinds of boundary at which a process can crash. Each kind is counted separately, because concurrent work
     /// does not reach them in a fixed order.
@@ -18,6 +19,7 @@ final class FaultInjector: Sendable {
         var crash: String?
         var recordedTools: Recording<EvaluationCase.Call>?
         var isCounting = false
+        var abortsLeft = 0
     }
 
     private let state = Mutex(State())
@@ -33,6 +35,17 @@ final class FaultInjector: Sendable {
             $0.counts = [:]
             $0.target = target
             $0.isCounting = true
+        }
+    }
+
+    /// Aborts the next transactions that change the changelog.
+    func abortCommits(_ count: Int) { state.withLock { $0.abortsLeft += count } }
+
+    private func takeAbort() -> Bool {
+        state.withLock { state in
+            guard state.abortsLeft > 0 else { return false }
+            state.abortsLeft -= 1
+            return true
         }
     }
 
@@ -53,7 +66,9 @@ final class FaultInjector: Sendable {
 
     /// Returns the fault of a commit. A fenced silo discards its memory and restores its partition from the changelog.
     func fault(of batch: TransactionBatch) -> MemoryLog.Fault? {
+        // Heartbeats are sent in real time, so they must not use up a fault.
         guard batch.records.contains(where: { $0.topic == Topics.state }) else { return nil }
+        if takeAbort() { return .abort(name: "COORDINATOR_NOT_AVAILABLE") }
         if crashes(at: .beforeCommit, { "The silo crashes before commit \($0)." }) { return .fence }
         return crashes(at: .afterCommit, { "The silo crashes after commit \($0)." }) ? .commitThenFence : nil
     }

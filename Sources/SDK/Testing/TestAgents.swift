@@ -18,21 +18,25 @@ final class TestAgents: Sendable {
     private let log: MemoryLog
     private let codec: MemoryCodec
     private let faultInjector: FaultInjector
+    private let clock: ClusterClock
     private let state = Mutex(State())
 
     init(
         _ agents: [Agent], kernel: Kernel, cluster: OrchestraClient, log: MemoryLog, codec: MemoryCodec,
-        faultInjector: FaultInjector,
-        now: @escaping @Sendable () -> Timestamp, logger: Logger
+        faultInjector: FaultInjector, clock: ClusterClock, logger: Logger
     ) {
         executions = Dictionary(grouping: agents, by: \.pool).reduce(into: [:]) { executions, entry in
-            executions[entry.key] = TaskExecution(
+            var execution = TaskExecution(
                 entry.value, worker: "test", pool: entry.key, kernel: kernel, cluster: cluster,
-                now: now, logger: logger)
+                now: { clock.now }, logger: logger)
+            // The virtual clock stands still while a task runs, so a running task never reaches its deadline.
+            execution.extraTime = .days(365)
+            executions[entry.key] = execution
         }
         self.log = log
         self.codec = codec
         self.faultInjector = faultInjector
+        self.clock = clock
     }
 
     /// Whether every task has finished.
@@ -65,13 +69,18 @@ final class TestAgents: Sendable {
             while true {
                 for event in try await source.next(maximumRecords: 100) {
                     switch event {
-                    case .endOfPartition(_, let next): state.withLock { $0.positions[place] = next }
+                    case .endOfPartition(_, let next):
+                        state.withLock { $0.positions[place] = next }
+                        clock.notify()
                     case .record(let record):
                         let task = try codec.read(AgentTask.self, record.value)
                         if done[task.taskId, default: 0] > task.attempts { continue }
                         state.withLock { $0.running += 1 }
                         group.addTask {
-                            defer { self.state.withLock { $0.running -= 1 } }
+                            defer {
+                                self.state.withLock { $0.running -= 1 }
+                                self.clock.notify()
+                            }
                             try await self.publish(self.faultInjector.run(task, execution))
                         }
                     }

@@ -30,6 +30,9 @@
 /// wait for a result. Otherwise, the clock jumps ahead and approval requests time out. While a test streams an agent's
 /// output, the clock skips only delays of up to 2 seconds. Use ``advance(by:)`` to move it further.
 ///
+/// Workflows, turns and tasks take no virtual time, so they never time out because the machine is slow. The timeout of
+/// a call counts only the real time in which the cluster is idle and the clock cannot move.
+///
 /// After every history event, the cluster replays the workflow from the start. A nondeterministic workflow is
 /// suspended, and waiting for its result throws an error that names the step.
 public final class TestCluster: Sendable {
@@ -71,7 +74,7 @@ public final class TestCluster: Sendable {
         world = try TestWorld(
             model: model ?? ExtractiveSummaryModel(), prompts: prompts, embeddingModel: embeddingModel,
             vectorStore: vectorStore, limits: limits)
-        client = OrchestraClient(handler: Owner(world), blobStore: world.blobStore)
+        client = world.makeClient(handler: Owner(world))
         try await world.start(grains: grains, workflows: workflows, agents: agents + activities.map(Agent.init))
     }
 
@@ -132,8 +135,11 @@ public final class TestCluster: Sendable {
 
     /// Advances the virtual clock and runs all work that becomes due.
     ///
-    /// - Throws: `OrchestraError` with `deadlineExceeded` if the application stays busy for 30 seconds of real time.
-    public func advance(by duration: Duration) async throws { try await world.advance(by: duration) }
+    /// This method waits for as long as the application is busy. Give your tests a time limit, which cancels them if an
+    /// agent never returns.
+    ///
+    /// - Throws: `CancellationError` if the task is cancelled, or `OrchestraError` if the silo has failed.
+    public func advance(by duration: Duration) async throws { try await world.clock.advance(by: duration) }
 
     /// Stops the cluster and starts it again with the same data, to simulate a crash or a deployment.
     ///
@@ -148,7 +154,7 @@ public final class TestCluster: Sendable {
     }
 
     /// Aborts the next `count` Kafka transactions, so that their work is retried. The default is one transaction.
-    public func failCommits(_ count: Int = 1) { world.failCommits(count) }
+    public func failCommits(_ count: Int = 1) { world.faultInjector.abortCommits(count) }
 
     /// Publishes an event as an external producer would.
     ///

@@ -76,6 +76,9 @@ package struct QueryWaiters: Sendable {
         return all
     }
 
+    /// Makes the next call of ``removeExpired(at:)`` look for cancelled queries.
+    mutating func requestScan() { nextScan = nil }
+
     /// The interval between scans for cancelled queries.
     private static let scanInterval = Duration.seconds(1)
 

@@ -14,14 +14,24 @@ extension Silo {
         return isReady && waiting == calls && runtimes.allSatisfy { $0.assumeIsolated { $0.isIdle(end) } }
     }
 
+    /// Whether the silo is ready, and none of its partitions has lost its producer.
+    package var isServing: Bool {
+        isReady && runtimes.allSatisfy { runtime in runtime.assumeIsolated { $0.partition.isServing } }
+    }
+
     /// The time at which the next reminder is due.
     package var nextTimer: Timestamp? {
         runtimes.compactMap { runtime in runtime.assumeIsolated { $0.partition.state.nextDue } }.min()
     }
 
-    /// Processes everything that is due after a test has advanced the clock.
+    /// Does the work of a tick for a test whose monotonic clock stands still.
+    ///
+    /// It runs the reminders that are due. It also does at once what would otherwise wait for the monotonic clock: it
+    /// places partitions, retries batches and removes cancelled queries.
     package func processDueWork() {
         let now = configuration.clocks.monotonic()
+        if !isReady { partitions?.assumeIsolated { $0.reconcile() } }
+        for runtime in runtimes { runtime.assumeIsolated { $0.partition.endDelays(at: now) } }
         _ = partitions?.assumeIsolated { $0.tick(at: now) }
     }
 }
@@ -36,6 +46,13 @@ extension PartitionRuntime {
 }
 
 extension Partition {
+    fileprivate mutating func endDelays(at now: ContinuousClock.Instant) {
+        if pausedUntil != nil { pausedUntil = now }
+        if obstructedUntil != nil { obstructedUntil = now }
+        if recordsBlockedUntil != nil { recordsBlockedUntil = now }
+        waiters.requestScan()
+    }
+
     fileprivate mutating func isIdle(at now: Now) -> Bool {
         isServing && !isRunning && mailbox.isEmpty && events.isEmpty && pending.isEmpty
             && state.nextDue.map { $0 > state.time(at: now) } ?? true
