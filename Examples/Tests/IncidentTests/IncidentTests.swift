@@ -40,25 +40,15 @@ import Testing
         try await cluster.deliver(alert, through: Incident.topics[0])
     }
 
-    /// Lets the debounce period pass, and waits for a number of approval requests. On a busy machine, a workflow can
-    /// still be running when the virtual clock has arrived.
-    private func requests(_ count: Int, in cluster: TestCluster) async throws -> [ApprovalRequest] {
-        try await cluster.advance(by: .seconds(31))
-        let end = ContinuousClock.now + .seconds(30)
-        while try await cluster.client.pendingApprovals().requests.count < count, ContinuousClock.now < end {
-            try await cluster.advance(by: .milliseconds(100))
-        }
-        return try await cluster.client.pendingApprovals().requests
-    }
-
     @Test func burstOfAlertsLeadsToOneApprovedRollback() async throws {
         let cluster = try await start()
         let onCall = Caller(user: "olga", groups: ["on-call"])
         let session = try cluster.session(of: onCall)
         try await session.subscribe(to: ["incident.opened"], id: "incidents")
         for _ in 1...5 { try await send("checkout", to: cluster) }
-        let requests = try await requests(1, in: cluster)
+        try await cluster.advance(by: .seconds(31))
         #expect(try await session.notifications().entries.count == 1)
+        let requests = try await cluster.client.pendingApprovals().requests
         #expect(requests.map(\.title) == ["Roll back checkout of acme?"])
         #expect(requests[0].details.contains("[releases.md:1] Seen before: false."))
         #expect(try cluster.values(of: rollbacks) == [])
@@ -68,15 +58,17 @@ import Testing
             try cluster.values(of: rollbacks) == [Rollback(customer: "acme", service: "checkout", approvedBy: "olga")])
 
         try await send("checkout", to: cluster)
-        let later = try await self.requests(1, in: cluster).map(\.details)
-        #expect(later.first?.contains("Seen before: true.") == true, "\(later)")
+        try await cluster.advance(by: .seconds(31))
+        #expect(
+            try await cluster.client.pendingApprovals().requests.first?.details.contains("Seen before: true.") == true)
     }
 
     @Test func runsThreeInvestigationsPerCustomer() async throws {
         let cluster = try await start()
         for number in 1...5 { try await send("service-\(number)", to: cluster) }
         try await send("search", of: "globex", to: cluster)
-        let titles = try await requests(4, in: cluster).map(\.title)
+        try await cluster.advance(by: .seconds(31))
+        let titles = try await cluster.client.pendingApprovals().requests.map(\.title)
         #expect(titles.count { $0.contains("acme") } == 3)
         #expect(titles.count { $0.contains("globex") } == 1)
     }
