@@ -28,7 +28,8 @@ func watchCheckout(_ checkout: WorkflowHandle<Checkout>) async throws {
 func runInParallel(_ context: WorkflowContext, order: Order) async throws {
     async let fraudCheck = context.executeActivity(checkFraud, order, step: "fraud check")
     async let priceCheck = context.executeActivity(checkPrice, order.id, step: "price check")
-    let (isSafe, price) = try await (fraudCheck, priceCheck)
+    let isSafe = try await fraudCheck
+    let price = try await priceCheck
     _ = (isSafe, price)
 }
 

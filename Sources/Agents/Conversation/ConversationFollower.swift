@@ -155,7 +155,9 @@ package struct ConversationFollower: Sendable {
             }
             await submit(.entries([], pending.filter { !reported.contains($0) }), to: updates)
             if status.isFinished, page.next == nil { return }
-            (next, version, reported) = (next + page.elements.count, page.next == nil ? current : nil, Set(pending))
+            next += page.elements.count
+            version = page.next == nil ? current : nil
+            reported = Set(pending)
         }
     }
 }

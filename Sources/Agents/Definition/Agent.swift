@@ -188,7 +188,10 @@ extension [Agent] {
             if agent.runner?.needsConversation == true || agent.workflow != nil {
                 route.workflow = { [name = agent.name] input, timeout, retry in
                     var conversation = Conversation(with: name, input: input)
-                    if BlobReference(input) != nil { (conversation.input, conversation.storedInput) = (nil, input) }
+                    if BlobReference(input) != nil {
+                        conversation.input = nil
+                        conversation.storedInput = input
+                    }
                     conversation.timeout = timeout
                     conversation.retry = retry
                     return conversation

@@ -20,7 +20,9 @@ final class TaskDispatcher: Sendable {
 
     /// Creates a dispatcher. `agents` holds the maximum number of concurrent tasks of each agent.
     init(limits: TaskBoard.Limits, agents: [String: Int]) {
-        (tickets, continuation) = AsyncStream.makeStream()
+        let channel = AsyncStream.makeStream(of: Ticket.self)
+        tickets = channel.stream
+        continuation = channel.continuation
         state = Mutex(State(board: TaskBoard(limits: limits, agents: agents)))
     }
 

@@ -44,11 +44,13 @@ struct RegistryOperations: Sendable {
         var referenced: [String] = []
         if !references.isEmpty {
             let unresolved = references
-            (references, referenced) = try await database.read { database in
+            let (resolvedReferences, texts) = try await database.read { database in
                 let store = RegistryStore(database: database)
                 let resolved = try store.resolve(unresolved, includingDeleted: includingDeleted)
                 return (resolved, try store.texts(of: resolved))
             }
+            references = resolvedReferences
+            referenced = texts
         }
         return try SchemaRules.parse(
             request, references: references, referenced: referenced, normalizes: normalizes)

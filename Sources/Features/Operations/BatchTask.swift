@@ -34,7 +34,9 @@ enum BatchTask: Codable, Sendable {
             for sweep in sweeps { outcome.report.matched += try await sweep.count(cluster) }
         case .apply(let sweep, let cursor):
             let requestID = "batch-" + shortDigest(of: context.idempotencyKey)
-            (outcome.report, outcome.next) = try await sweep.apply(after: cursor, requestID: requestID, cluster)
+            let page = try await sweep.apply(after: cursor, requestID: requestID, cluster)
+            outcome.report = page.report
+            outcome.next = page.next
         case .deleteOwnGrains(let name):
             for user in Caller.identities(named: name, in: tenant) {
                 let session = try GrainID(type: SessionParts.sessionType, key: SessionParts.sessionKey(of: user))

@@ -177,7 +177,11 @@ final class DispatchBuffer: Sendable {
     private let signal: AsyncStream<Void>.Continuation
     private let dispatches = Mutex<[DiscordConnection.Dispatch]>([])
 
-    init() { (arrivals, signal) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1)) }
+    init() {
+        let channel = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+        arrivals = channel.stream
+        signal = channel.continuation
+    }
 
     /// Adds an event, or returns `false` if the buffer is full.
     func append(_ dispatch: DiscordConnection.Dispatch) -> Bool {

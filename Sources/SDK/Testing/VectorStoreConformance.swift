@@ -218,7 +218,8 @@ private struct Checker: Sendable {
                 group.addTask { try await store.write(writer % 2 == 0 ? documents : documents.reversed(), to: place) }
             }
         }
-        let (matches, versions) = try await (search(.keywords("cat")), store.versions(of: ["a", "b"], in: place))
+        let matches = try await search(.keywords("cat"))
+        let versions = try await store.versions(of: ["a", "b"], in: place)
         try expect(matches.count, 4, "Each document has one set of chunks.")
         try expect(
             matches.allSatisfy { $0.chunk.text == versions[$0.documentID] }, true, "A document is replaced atomically.")

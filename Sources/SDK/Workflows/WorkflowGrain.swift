@@ -301,7 +301,9 @@ public struct WorkflowGrain: Grain {
         switch ending {
         case .completed(let output):
             try turn.holdBlobs(in: Bytes(output.text.utf8))
-            (state.status, state.output, state.execution.outputIsJSON) = (.completed, output.text, output.isJSON)
+            state.status = .completed
+            state.output = output.text
+            state.execution.outputIsJSON = output.isJSON
             // A large output leaves no room for unread signals. A failed workflow keeps them, because it may be reset.
             state.execution.unreadSignals = []
             outcome = .success(output)
@@ -427,7 +429,8 @@ public struct WorkflowGrain: Grain {
         // Step numbers continue, because they are part of the ids of child workflows and approval requests.
         state.execution.stepCount = earlier.execution.stepCount
         state.execution.continuations = earlier.execution.continuations + 1
-        (state.approvals, state.earlierApprovals) = (earlier.approvals, earlier.approvals)
+        state.approvals = earlier.approvals
+        state.earlierApprovals = earlier.approvals
     }
 
     private var listing: GrainListing? {

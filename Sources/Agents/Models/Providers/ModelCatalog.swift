@@ -64,7 +64,9 @@ package final class ModelCatalog: Sendable {
             defaultModel = client
             reason = "chosen by agent.model"
         } else {
-            (defaultModel, reason) = try ModelCatalog.fromEnvironment(environment, selected, names, http)
+            let selection = try ModelCatalog.fromEnvironment(environment, selected, names, http)
+            defaultModel = selection.model
+            reason = selection.reason
         }
         self.environment = environment
         self.http = http
@@ -151,7 +153,7 @@ package final class ModelCatalog: Sendable {
     /// Selects the default model from the variables that the SDKs of OpenAI and Anthropic use.
     private static func fromEnvironment(
         _ environment: [String: String], _ selected: String?, _ names: [String], _ http: HTTPClient
-    ) throws(ModelError) -> (any ChatCompletion, reason: String) {
+    ) throws(ModelError) -> (model: any ChatCompletion, reason: String) {
         let prefix = serverVariables(in: environment, model: selected)
         let variable = ["\(prefix ?? "OPENAI")_MODEL", "OPENAI_MODEL"].first { environment[$0] != nil }
         let model = selected ?? variable.flatMap { environment[$0] }

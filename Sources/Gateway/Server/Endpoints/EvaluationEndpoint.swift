@@ -69,9 +69,12 @@ struct EvaluationEndpoint: Sendable {
             agent: try body.decode(String.self, "agent"),
             conversations: try body.decode([String]?.self, "conversations"),
             cases: try body.decode([EvaluationCase]?.self, "cases"))
-        (evaluation.instructions, evaluation.input) = (try body.text("instructions"), try body.text("input"))
-        (evaluation.model, evaluation.candidate) = (try body.text("model"), try body.text("candidate"))
-        (evaluation.rubric, evaluation.judgeModel) = (try body.text("rubric"), try body.text("judgeModel"))
+        evaluation.instructions = try body.text("instructions")
+        evaluation.input = try body.text("input")
+        evaluation.model = try body.text("model")
+        evaluation.candidate = try body.text("candidate")
+        evaluation.rubric = try body.text("rubric")
+        evaluation.judgeModel = try body.text("judgeModel")
         evaluation.scorers = try body.decode([String]?.self, "scorers")
         evaluation.concurrency = try body.decode(Int?.self, "concurrency")
         guard let budget = try body.decode(Double?.self, "budget") else { return evaluation }

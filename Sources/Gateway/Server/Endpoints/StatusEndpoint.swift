@@ -33,7 +33,8 @@ struct StatusEndpoint: Sendable {
         let size = try await blobs.info(of: reference.id).size
         return try await bodies.largeResponse(size: size, contentType: "application/json", context) {
             let text = String(decoding: try await blobs.read(reference.id), as: UTF8.self)
-            var (document, result) = (document, document["result"] ?? [:])
+            var document = document
+            var result = document["result"] ?? [:]
             // `.number` is encoded verbatim, so it can embed any stored JSON without parsing it.
             result.set("output", result["output"]?.stringValue == nil ? .number(text) : .string(text))
             document.set("result", result)

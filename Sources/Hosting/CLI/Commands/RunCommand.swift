@@ -110,7 +110,8 @@ struct RunCommand: AsyncParsableCommand {
         let name: String
         let bytes: [UInt8]
         if let file {
-            (name, bytes) = (file, try Self.read(file))
+            name = file
+            bytes = try Self.read(file)
         } else if text == ["-"] {
             name = "Standard input"
             bytes = Self.readStandardInput()

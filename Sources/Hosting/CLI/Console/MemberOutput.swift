@@ -24,8 +24,8 @@ struct MemberOutput {
             return (exchange(&streaming, with: id) == nil ? "  [\(name)] " : "") + piece
         case .calling(let calls):
             let start = endLine(finishing: id) ?? ""
-            _ = shown.remove(id)
-            _ = interrupted.remove(id)
+            shown.remove(id)
+            interrupted.remove(id)
             return start + calls.map { "  [\(name)] \($0.name) \($0.arguments)\n" }.joined()
         case .message(let message) where message.role == .tool:
             return (endLine() ?? "") + "  [\(name)] → \(message.content.prefix(500))\n"

@@ -43,7 +43,9 @@ final class ClusterProcess {
         var timing = Supervisor.Timing()
         timing.stopGrace += drainTimeout
         supervisor = Supervisor(stages: plan.stages.map { $0.map(\.name) }, timing: timing)
-        (inputs, yield) = AsyncStream.makeStream()
+        let channel = AsyncStream<Input>.makeStream()
+        inputs = channel.stream
+        yield = channel.continuation
         try directory.make(directory.logDirectory)
         for child in plan.children {
             logs[child.name] = try ChildLog(path: "\(directory.logDirectory)/\(child.name).log")

@@ -14,11 +14,13 @@ extension WorkflowGrain {
         if let rejection = turn.calls?.rejection { return try await fail(event, rejection, &turn) }
         // A gateway checks the quota first, but several starts can pass that check at the same time.
         if event.parent == nil, let refusal = turn.quotaRefusal { return try await fail(event, refusal, &turn) }
-        let before = (self, turn)
+        let grainBefore = self
+        let turnBefore = turn
         do {
             try await start(event, &turn)
         } catch let error as OrchestraError where error.code == .tooLarge {
-            (self, turn) = before
+            self = grainBefore
+            turn = turnBefore
             try await fail(event, error, &turn)
         }
     }

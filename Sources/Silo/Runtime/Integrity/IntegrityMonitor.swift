@@ -87,12 +87,16 @@ package final class IntegrityMonitor: Sendable {
 
     @discardableResult
     private func checkTopics() async throws -> (ClusterManifest, TopicSnapshot) {
-        var (manifest, snapshot, found) = try await inspectTopics()
-        if found.contains(where: { if case .missing = $0 { !status.topicDamage.contains($0) } else { false } }) {
+        var inspection = try await inspectTopics()
+        let isTopicNewlyMissing = inspection.damage.contains {
+            if case .missing = $0 { !status.topicDamage.contains($0) } else { false }
+        }
+        if isTopicNewlyMissing {
             // A broker may not know yet about a topic that was just created, so a missing topic is confirmed first.
             try await Task.sleep(for: .milliseconds(500))
-            (manifest, snapshot, found) = try await inspectTopics()
+            inspection = try await inspectTopics()
         }
+        let (manifest, snapshot, found) = inspection
         // The first result includes the registry, so that a gateway is never ready before both have been checked.
         if status.manifest == nil { await checkRegistryOrLog(against: manifest) }
         update {
@@ -102,7 +106,8 @@ package final class IntegrityMonitor: Sendable {
         return (manifest, snapshot)
     }
 
-    private func inspectTopics() async throws -> (ClusterManifest, TopicSnapshot, [Damage]) {
+    private func inspectTopics() async throws -> (manifest: ClusterManifest, snapshot: TopicSnapshot, damage: [Damage])
+    {
         var manifest = try await store.read()
         // If the manifest was deleted, the copy in memory is still valid.
         if manifest.layout == nil, let known = status.manifest, known.layout != nil { manifest = known }

@@ -36,7 +36,8 @@ actor PartitionRuntime: SiloActor {
     private let stop = AsyncNotification()
 
     init(partition number: Int32, context: PartitionContext) {
-        var (context, logger) = (context, context.logger)
+        var context = context
+        var logger = context.logger
         context.origin.partition = number
         logger[metadataKey: "partition"] = "\(number)"
         self.number = number

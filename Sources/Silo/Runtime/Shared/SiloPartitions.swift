@@ -90,7 +90,9 @@ actor SiloPartitions: SiloActor {
         self.make = make
         clocks = configuration.clocks
         self.logger = logger
-        (starts, start) = AsyncStream.makeStream()
+        let channel = AsyncStream<PartitionRuntime>.makeStream()
+        starts = channel.stream
+        start = channel.continuation
     }
 
     /// The runtimes, sorted by partition number.

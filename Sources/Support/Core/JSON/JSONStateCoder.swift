@@ -43,7 +43,8 @@ package final class JSONStateCoder<G: Codable & Sendable>: Sendable {
             return bytes
         }
         let known = known.withLock { $0 }
-        let (old, new) = try (JSONValue(parsing: previous), JSONValue(parsing: bytes))
+        let old = try JSONValue(parsing: previous)
+        let new = try JSONValue(parsing: bytes)
         return new.keepingUnknown(of: old, known).sorted.jsonBytes[...]
     }
 

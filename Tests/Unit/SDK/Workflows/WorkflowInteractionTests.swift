@@ -32,7 +32,8 @@ import Testing
 
     @Test func anotherUserCannotSignalOrReplaceAWorkflow() async throws {
         let cluster = try await TestCluster(workflows: [Collector.self])
-        let (ada, eve) = try (cluster.client(as: Caller(user: "ada")), cluster.client(as: Caller(user: "eve")))
+        let ada = try cluster.client(as: Caller(user: "ada"))
+        let eve = try cluster.client(as: Caller(user: "eve"))
         let handle = try await ada.signalWithStart(Collector(), id: "c", signal: "item", "a")
         for _ in 0..<2 {
             await #expect(throws: OrchestraError.self) {

@@ -214,7 +214,8 @@ import Testing
                 let calls = (UInt8(1)...3).map { name in Task { try await client.handle(request([name])) } }
                 try await eventually("all calls are queued") { waiting.withLock { $0.count } == 3 }
                 _ = try await client.handle(request([]))
-                let (answered, fallback) = try await (calls[0].value, calls[1].value)
+                let answered = try await calls[0].value
+                let fallback = try await calls[1].value
                 #expect(answered.version == 9 && fallback.payload == [2])
                 #expect(server.callsInProgress == 1)
                 calls[2].cancel()

@@ -28,7 +28,8 @@ import Testing
         }
         var reader = AvroReader(record)
         #expect(try reader.readString() == "text")
-        let (small, large) = try (reader.readBytes(), reader.readBytes())
+        let small = try reader.readBytes()
+        let large = try reader.readBytes()
         #expect(small == [1, 2] && !isShared(small))
         #expect(large.count == 10_000 && isShared(large))
     }

@@ -35,9 +35,8 @@ import Testing
     }
 
     @Test func equalityIgnoresMemberOrder() throws {
-        let (one, other) = try (
-            JSONValue(parsing: #"{"a":[{"x":1,"y":2}],"b":3}"#), ["b": 3, "a": [["y": 2, "x": 1]]] as JSONValue
-        )
+        let one = try JSONValue(parsing: #"{"a":[{"x":1,"y":2}],"b":3}"#)
+        let other: JSONValue = ["b": 3, "a": [["y": 2, "x": 1]]]
         #expect(one == other && one.hashValue == other.hashValue)
         #expect(one.sorted.jsonText == other.sorted.jsonText && one.jsonText != other.jsonText)
         #expect(one != ["a": 3] && ["a": 1] != (["a": 2] as JSONValue))
