@@ -54,7 +54,7 @@ struct Debate: Workflow {
         var next = request
         var text = ""
         for (turn, name) in ["author", "critic", "author"].enumerated() {
-            let answer = try await context.consult(name, next, step: "turn \(turn)")
+            let answer = try await context.callSubagent(name, next, step: "turn \(turn)")
             guard !answer.isFailure else { throw OrchestraError(.agentFailed, answer.text) }
             try await context.addMessage(answer, step: "add turn \(turn)")
             text = answer.text

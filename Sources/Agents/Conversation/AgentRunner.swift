@@ -32,10 +32,10 @@ struct AgentRunner: Sendable {
             case .model(let task): return try MessageCoding.text(await requestModel(task, context))
             case .review(let task): return try MessageCoding.text(await review(task, context))
             case .tool(let task): return try MessageCoding.text(await call(task, context))
-            case .rehearse(let rehearsal):
+            case .dryRun(let dryRun):
                 // An evaluation has its own budget, and must not use up the budget of real conversations.
                 let context = context.working(for: task.origin, budget: nil)
-                return try MessageCoding.text(await rehearsal.run(by: self, context))
+                return try MessageCoding.text(await dryRun.run(by: self, context))
             case .summary(let count, let point, let share, _, _):
                 let conversation = try await context.modelContext(count, reviewsInput: reviewsInput)
                 let requester = ModelRequester(self, limits.within(share), context)

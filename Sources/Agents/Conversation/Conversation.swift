@@ -166,7 +166,7 @@ package enum ConversationParts {
     package static let grains: [any Grain.Type] = [
         EffectRecord.self, TokenStream.self, Quota.self, PausedTools.self, TaskStatistics.self,
     ]
-    package static let workflows: [any Workflow.Type] = [Conversation.self, Consultation.self, ToolUse.self]
+    package static let workflows: [any Workflow.Type] = [Conversation.self, SubagentCall.self, ToolUse.self]
 }
 
 extension ToolLoop {

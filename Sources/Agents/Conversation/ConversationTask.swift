@@ -8,6 +8,12 @@ import OrchestraWorkflows
 ///
 /// Each task is a separate step, so it is not run or paid for again after its result is journaled.
 enum ConversationTask: Codable, Sendable {
+    /// The names under which tasks are stored in journals.
+    private enum CodingKeys: String, CodingKey {
+        case model, review, tool, summary, plan
+        case dryRun = "rehearse"
+    }
+
     /// Sends one request to the model. The result is a ``ModelResult``.
     case model(ModelTask)
     /// Runs the middleware of one stage. The result is a ``ReviewResult``.
@@ -23,8 +29,8 @@ enum ConversationTask: Codable, Sendable {
     ///   - digest: Identifies the entries, so that a fork with another input does not reuse the summary.
     ///   - origin: The message that the conversation works on.
     case summary(count: Int, point: Int, limits: AgentLimits? = nil, digest: String? = nil, origin: Origin? = nil)
-    /// Answers a recorded message again without running tools. The result is a ``Rehearsal/Result``.
-    case rehearse(Rehearsal)
+    /// Answers a recorded message again without running tools. The result is a ``DryRun/Result``.
+    case dryRun(DryRun)
     /// Returns the ``ModelReply/Plan`` for a call of a public tool.
     case plan(String, arguments: String)
 
@@ -35,7 +41,7 @@ enum ConversationTask: Codable, Sendable {
         case .summary(_, _, _, _, let origin): origin
         case .review(let task): task.origin
         case .plan: nil
-        case .rehearse(let rehearsal): Origin(budgets: rehearsal.budget.map { [$0] })
+        case .dryRun(let dryRun): Origin(budgets: dryRun.budget.map { [$0] })
         }
     }
 }
@@ -194,7 +200,7 @@ extension ConversationTask {
     /// Only the built-in workflows are trusted to send tasks, because other workflows may forward text from any user.
     init?(_ context: AgentContext) {
         let isInternal = context.workflow.map { sender in
-            sender == Rehearsal.workflowName || ConversationParts.workflows.contains { $0.name == sender }
+            sender == DryRun.workflowName || ConversationParts.workflows.contains { $0.name == sender }
         }
         guard isInternal == true,
             let task = try? MessageCoding.decode(ConversationTask.self, from: Bytes(context.input.utf8))
@@ -207,7 +213,7 @@ extension Agent {
     /// Runs a task. In a conversation, an agent that was created from a closure receives the latest user message as its
     /// input, and its output is the answer.
     func work(_ context: AgentContext) async throws -> String {
-        if runner == nil, case .rehearse? = ConversationTask(context) {
+        if runner == nil, case .dryRun? = ConversationTask(context) {
             throw OrchestraError(
                 .invalidArgument, "\"\(name)\" is not an agent with instructions, so it cannot be evaluated.",
                 nextStep: "For a team, evaluate its members.")

@@ -62,9 +62,9 @@ final class WorkflowAnswer: Sendable {
         callerLimits = limits
     }
 
-    /// The tokens that the consulted agents have used.
+    /// The tokens that the subagents have used.
     var usage: TokenUsage? { results.withLock { $0.usage } }
-    /// The passages that the consulted agents have cited.
+    /// The passages that the subagents have cited.
     var citations: [Citation] { results.withLock { $0.citations } }
     /// The unused part of the limits that the conversation's caller has set.
     var limits: AgentLimits? { callerLimits?.remaining(after: usage) }

@@ -23,7 +23,7 @@ public struct AgentRequest: Codable, Sendable, Hashable {
     }
 }
 
-/// The outcome of `WorkflowContext.consult(_:_:budget:isStreamed:step:)`.
+/// The outcome of `WorkflowContext.callSubagent(_:_:budget:isStreamed:step:)`.
 public struct AgentAnswer: Codable, Sendable, Hashable {
     /// The agent's name.
     public var agent: String

@@ -3,7 +3,8 @@ public import OrchestraModels
 public import OrchestraWorkflows
 
 /// The child workflow in which an agent answers another agent or a team. It returns its token usage even if it fails.
-struct Consultation: Workflow {
+struct SubagentCall: Workflow {
+    /// The name that journals and the HTTP API use for this workflow.
     static let name = "consultation"
     static let isPublic = false
 
@@ -54,13 +55,13 @@ extension WorkflowContext {
     /// - Returns: The answer. Check ``AgentAnswer/isFailure``.
     /// - Throws: `CancellationError` if the workflow is cancelled, or `OrchestraError` with `childWorkflowFailed` if
     ///   the child workflow is cancelled on its own.
-    public func consult(
+    public func callSubagent(
         _ agent: String, _ request: AgentRequest, budget: Budget? = nil, isStreamed: Bool = true, step: String
     ) async throws -> AgentAnswer {
         var request = request
         request.limits = request.limits?.within(answering?.limits) ?? answering?.limits
         let origin = (answering?.origin ?? Origin()).child(budget: budget, isFollowed: isStreamed)
-        let child = Consultation(agent: agent, request: request, origin: origin)
+        let child = SubagentCall(agent: agent, request: request, origin: origin)
         let firstEntry = child.conversation.sanitizedHistory.count + 1
         let answer = try await executeChildWorkflow(child, step: step) { id in
             let member = ConversationEntry.Member(
@@ -77,7 +78,7 @@ extension WorkflowContext {
     /// Adds an agent's answer to this workflow's transcript, under the agent's name.
     ///
     /// - Parameters:
-    ///   - answer: The result of ``consult(_:_:budget:isStreamed:step:)``. A failure is added as its reason.
+    ///   - answer: The result of ``callSubagent(_:_:budget:isStreamed:step:)``. A failure is added as its reason.
     ///   - step: The step's name.
     public func addMessage(_ answer: AgentAnswer, step: String) async throws {
         var message = ChatMessage(.assistant, answer.isFailure ? "Error: \(answer.text)" : answer.text)

@@ -10,7 +10,7 @@ package struct ConversationOverview: Codable, Sendable {
     /// The search attribute that has the name of a conversation's agent.
     package static let agentAttribute = "agent"
     /// The names of the workflows in which an agent answers a user, and in which it answers a team or another agent.
-    package static let workflowNames = [Conversation.name, Consultation.name]
+    package static let workflowNames = [Conversation.name, SubagentCall.name]
 
     /// The first 200 bytes of the first message.
     package var firstMessage = ""

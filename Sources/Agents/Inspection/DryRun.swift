@@ -5,7 +5,7 @@ package import OrchestraModels
 package import OrchestraWorkflows
 
 /// A task that answers a recorded message again. It sends real model requests, but never runs a tool.
-package struct Rehearsal: Codable, Sendable {
+package struct DryRun: Codable, Sendable {
     /// The name of the workflow that may send these tasks.
     package static let workflowName = "evaluation"
     private static let maximumHandoffs = 10
@@ -47,9 +47,9 @@ package struct Rehearsal: Codable, Sendable {
     package func execute(on first: String, step: String, _ context: WorkflowContext) async throws -> Result {
         var task = self
         var agent = first
-        for handoffs in 0...Rehearsal.maximumHandoffs {
+        for handoffs in 0...DryRun.maximumHandoffs {
             let name = handoffs == 0 ? step : "\(step), handoff \(handoffs)"
-            var result = try await Conversation(with: agent).execute(.rehearse(task), Result.self, step: name, context)
+            var result = try await Conversation(with: agent).execute(.dryRun(task), Result.self, step: name, context)
             guard let target = result.handoffTarget.take() else { return result }
             // The changed instructions and model belong to the first agent.
             task.earlier = result
@@ -57,7 +57,7 @@ package struct Rehearsal: Codable, Sendable {
             task.model = nil
             agent = target
         }
-        throw OrchestraError(.agentFailed, "The agents made more than \(Rehearsal.maximumHandoffs) handoffs.")
+        throw OrchestraError(.agentFailed, "The agents made more than \(DryRun.maximumHandoffs) handoffs.")
     }
 
     func run(by runner: AgentRunner, _ context: AgentContext) async throws -> Result {
@@ -104,7 +104,7 @@ package struct Rehearsal: Codable, Sendable {
         let tools: [AgentTool]
         var result: Result
 
-        mutating func answer(_ original: ChatMessage, after history: [ChatMessage], _ task: Rehearsal) async throws {
+        mutating func answer(_ original: ChatMessage, after history: [ChatMessage], _ task: DryRun) async throws {
             var message = original
             let input = try await review(.input, MiddlewareSubject(MessageContent(message.parts)))
             if case .respond(let text) = input.verdict {

@@ -106,7 +106,7 @@ struct ToolCallRun {
     private mutating func ask(_ agent: String) async throws -> MessageContent {
         let request = try MessageCoding.decode(AgentTool.AgentInput.self, from: Bytes(task.arguments.utf8))
         let answer = try await context.executeChildWorkflow(
-            Consultation(
+            SubagentCall(
                 agent: agent, request: AgentRequest(request.input, limits: plan.share),
                 origin: (conversation.origin ?? Origin()).child()), step: name)
         usage = answer.usage

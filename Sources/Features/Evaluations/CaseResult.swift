@@ -52,7 +52,7 @@ public struct CaseResult: Codable, Sendable, Hashable {
     }
 
     /// Creates the result of a case that has not run.
-    init(_ source: Rehearsal.Source) {
+    init(_ source: DryRun.Source) {
         switch source {
         case .given(let given):
             id = given.id ?? ""
@@ -63,25 +63,25 @@ public struct CaseResult: Codable, Sendable, Hashable {
         }
     }
 
-    init(_ rehearsal: Rehearsal.Result) {
-        let original = rehearsal.original
+    init(_ dryRun: DryRun.Result) {
+        let original = dryRun.original
         id = original.id ?? ""
         input = original.input
-        model = rehearsal.model
+        model = dryRun.model
         recorded = Response(
             answer: original.expected, toolCalls: original.toolCalls ?? [], usage: original.usage,
             milliseconds: original.milliseconds)
         candidate = Response(
-            answer: rehearsal.answer, toolCalls: rehearsal.calls, usage: rehearsal.usage,
-            milliseconds: rehearsal.milliseconds)
+            answer: dryRun.answer, toolCalls: dryRun.calls, usage: dryRun.usage,
+            milliseconds: dryRun.milliseconds)
         effects = EffectChange.between(
-            recorded.toolCalls, candidate.toolCalls, isComplete: rehearsal.answer != nil)
-        error = rehearsal.failure
+            recorded.toolCalls, candidate.toolCalls, isComplete: dryRun.answer != nil)
+        error = dryRun.failure
         guard error == nil else { return }
         let isSame =
             recorded.answer ?? candidate.answer == candidate.answer
             && recorded.toolCalls.elementsEqual(candidate.toolCalls) { $0.matches($1) }
-        outcome = rehearsal.answer == nil ? .diverged : isSame ? .same : .changed
+        outcome = dryRun.answer == nil ? .diverged : isSame ? .same : .changed
     }
 
     /// The result with texts that are short enough for a report of thousands of cases.

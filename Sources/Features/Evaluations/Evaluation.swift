@@ -18,7 +18,7 @@ import Synchronization
 /// It is deleted when one of its conversations is deleted.
 public struct Evaluation: Workflow, DerivedWorkflow {
     /// The workflow's name, which is `evaluation`.
-    public static let name = Rehearsal.workflowName
+    public static let name = DryRun.workflowName
     /// Callers start it only through the method that checks their permissions.
     public static let isPublic = false
     /// The maximum number of conversations, and of cases, in one evaluation.
@@ -87,8 +87,8 @@ public struct Evaluation: Workflow, DerivedWorkflow {
         return report
     }
 
-    private func select(_ context: WorkflowContext) async throws -> [Rehearsal.Source] {
-        var sources: [Rehearsal.Source] = []
+    private func select(_ context: WorkflowContext) async throws -> [DryRun.Source] {
+        var sources: [DryRun.Source] = []
         for (index, var given) in (cases ?? []).enumerated() where given.agent == agent {
             given.id = given.id ?? "case \(index + 1)"
             sources.append(.given(given))
@@ -118,23 +118,23 @@ public struct Evaluation: Workflow, DerivedWorkflow {
         return sources
     }
 
-    private func evaluate(_ source: Rehearsal.Source, step: String, _ context: WorkflowContext) async throws
+    private func evaluate(_ source: DryRun.Source, step: String, _ context: WorkflowContext) async throws
         -> CaseResult
     {
-        var rehearsal = Rehearsal(source)
-        rehearsal.instructions = instructions
-        rehearsal.model = model
-        rehearsal.input = input
-        rehearsal.budget = budget.map { Budget(name: context.id, limit: $0, perTenant: true) }
+        var dryRun = DryRun(source)
+        dryRun.instructions = instructions
+        dryRun.model = model
+        dryRun.input = input
+        dryRun.budget = budget.map { Budget(name: context.id, limit: $0, perTenant: true) }
         var result = CaseResult(source)
         do {
-            result = CaseResult(try await rehearsal.execute(on: candidate ?? agent, step: step, context))
+            result = CaseResult(try await dryRun.execute(on: candidate ?? agent, step: step, context))
             result.input = input ?? result.input
             for name in scorers ?? [] {
                 result.scores[name] = try await Scorer.score(result, with: name, step: "\(step), \(name)", context)
             }
             guard let rubric else { return result }
-            let task = Judge(result: result, rubric: rubric, model: judgeModel, budget: rehearsal.budget)
+            let task = Judge(result: result, rubric: rubric, model: judgeModel, budget: dryRun.budget)
             let verdict = try await context.executeActivity(
                 Judge.activity, task, step: "\(step), judge", timeout: .hours(1))
             result.scores[Judge.scoreName] = verdict.score

@@ -114,7 +114,7 @@ struct Discussion: Sendable {
     mutating func askCoordinator(_ original: AgentRequest, step name: String) async throws -> AgentAnswer {
         var request = original
         request.limits = limits()
-        let answer = try await context.consult(
+        let answer = try await context.callSubagent(
             team.coordinator, request, budget: team.budget, isStreamed: false, step: step(name))
         let contribution = Contribution(speaker: team.coordinator, text: answer.text, answer: answer)
         charge(contribution)
@@ -129,7 +129,7 @@ struct Discussion: Sendable {
         guard let person = member.person else {
             var request = original
             request.limits = limits
-            let answer = try await context.consult(member.name, request, budget: team.budget, step: step(name))
+            let answer = try await context.callSubagent(member.name, request, budget: team.budget, step: step(name))
             return Contribution(speaker: member.name, text: answer.text, answer: answer)
         }
         let recent = (original.history.suffix(4).map(\.content) + [original.input]).joined(separator: "\n\n")

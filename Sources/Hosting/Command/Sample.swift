@@ -16,7 +16,7 @@ struct Sample: Workflow {
 
     func run(_ context: WorkflowContext) async throws -> String {
         @Sendable func ask(_ agent: String, _ input: String, step: String) async throws -> String {
-            let answer = try await context.consult("sample.\(agent)", AgentRequest(input), step: step)
+            let answer = try await context.callSubagent("sample.\(agent)", AgentRequest(input), step: step)
             guard !answer.isFailure else { throw OrchestraError(.agentFailed, answer.text) }
             return answer.text
         }

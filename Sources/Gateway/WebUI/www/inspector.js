@@ -185,7 +185,7 @@ function drawDetail(workflow, step, key, view) {
     call ? loadedOnce(view, `call ${id} ${call.index}`, () => drawExchange(id, call, view)) : !step.isEarlier && loadedOnce(view, `input ${key} ${step.queuedAt}`, input),
     step.error && block('Error', step.error, {class: 'failed'}),
     !call && step.output !== undefined && block('Result', prettyText(pretty(step.output))),
-    // Only its parent can run a consultation.
+    // Only its parent can run a subagent call.
     !step.isEarlier && step.status !== 'waiting' && workflow.status !== 'cancelled' && workflow.workflow !== 'consultation' && h('div', {class: 'row'},
       action('Reset to this step', () => api(`${workflowPath(id)}/reset`, {method: 'POST', body: {to: step.name}}).then(() => {
         view.finished.clear();

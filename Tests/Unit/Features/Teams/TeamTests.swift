@@ -66,7 +66,7 @@ extension TestCluster {
         }
         struct Ask: Workflow {
             func run(_ context: WorkflowContext) async throws -> AgentAnswer {
-                try await context.consult("a", AgentRequest("Speak."), step: "ask")
+                try await context.callSubagent("a", AgentRequest("Speak."), step: "ask")
             }
         }
         let cluster = try await TestCluster(workflows: [Ask.self], agents: [a], model: Rambler())
@@ -166,7 +166,7 @@ extension TestCluster {
         func run(_ context: WorkflowContext) async throws -> String {
             for attempt in 1...30 {
                 do {
-                    return try await context.consult("a", AgentRequest("task"), step: "ask \(attempt)").text
+                    return try await context.callSubagent("a", AgentRequest("task"), step: "ask \(attempt)").text
                 } catch let error as OrchestraError where error.code == .childWorkflowFailed {
                     continue
                 }
