@@ -21,10 +21,10 @@ let workshop = Team(
     "workshop", .groupChat([researcher, author, critic], speaker: .model()), until: [.maxMessages(12)])
 
 let studio = Team(
-    "studio", .planAndExecute([author, critic], reviewer: Person("lead", group: "leads"), maxReplans: 2))
+    "studio", .planAndExecute([author, critic], reviewer: Team.Person("lead", group: "leads"), maxReplans: 2))
 
 let review = Team(
-    "review", .groupChat([author, Person("editor", group: "editors", timeout: .hours(4))], answerFrom: author),
+    "review", .groupChat([author, Team.Person("editor", group: "editors", timeout: .hours(4))], answerFrom: author),
     until: [.mentions("Approved."), .maxMessages(6)])
 
 let thrifty = Team(

@@ -95,7 +95,8 @@ struct PriceWatch: Workflow {
 
 func callAnotherWorkflow(_ context: WorkflowContext) async throws {
     try await context.tell(WorkflowGrain.self, key: "order-17", DeliverSignal("paid", 990), step: "signal")
-    try await context.tell(WorkflowGrain.self, key: "order-18", Cancel(reason: "Duplicate order."), step: "cancel")
+    try await context.tell(
+        WorkflowGrain.self, key: "order-18", CancelWorkflow(reason: "Duplicate order."), step: "cancel")
     let other = try await context.query(WorkflowGrain.self, key: "order-19", GetStatus(), step: "status")
     _ = other
 }

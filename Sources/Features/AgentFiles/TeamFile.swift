@@ -98,9 +98,9 @@ struct TeamFile {
         try (value?.text()).map { Reference(name: $0, description: "") }
     }
 
-    private static func person(_ value: YAMLValue) throws(OrchestraError) -> Person {
+    private static func person(_ value: YAMLValue) throws(OrchestraError) -> Team.Person {
         try value.checkKeys(["person", "description", "group", "timeout"])
-        return Person(
+        return Team.Person(
             try value.required("person").text(), description: try value["description"]?.text() ?? "",
             group: try value["group"]?.text(), timeout: try value["timeout"]?.duration() ?? .days(1))
     }

@@ -108,8 +108,9 @@ package enum Sweep: Codable, Sendable {
             let user = cluster.acting(as: cluster.caller.changing { $0.isDirect = true }, in: cluster.tenant)
             let workflow = try user.grain(WorkflowGrain.self, key: key)
             switch action {
-            case .cancel(let reason): _ = try await workflow.send(Cancel(reason: reason), timeout: timeout)
-            case .reset(let step): _ = try await workflow.send(Reset(to: step), timeout: timeout, requestID: requestID)
+            case .cancel(let reason): _ = try await workflow.send(CancelWorkflow(reason: reason), timeout: timeout)
+            case .reset(let step):
+                _ = try await workflow.send(ResetWorkflow(to: step), timeout: timeout, requestID: requestID)
             case .signal(let name, let value):
                 _ = try await workflow.send(
                     DeliverSignal(name, text: Payload(value)), timeout: timeout, requestID: requestID)

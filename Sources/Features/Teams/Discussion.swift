@@ -144,7 +144,7 @@ struct Discussion: Sendable {
 
     /// Sends a person an approval request. Self-approval is allowed unless `isAuthorization` is `true`.
     func ask(
-        _ person: Person, _ question: String, details: String, isAuthorization: Bool, step name: String
+        _ person: Team.Person, _ question: String, details: String, isAuthorization: Bool, step name: String
     ) async throws -> Approval {
         guard let group = person.group else {
             return try await context.requestConfirmation(

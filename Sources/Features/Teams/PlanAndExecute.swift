@@ -7,7 +7,7 @@ import OrchestraWorkflows
 /// A team whose manager writes plans, receives the results of their tasks, and finally answers.
 struct PlanAndExecute {
     struct Options: Codable, Sendable {
-        var reviewer: Person?
+        var reviewer: Team.Person?
         var maxReplans: Int
         var concurrency: Int
     }
@@ -73,7 +73,7 @@ struct PlanAndExecute {
     // MARK: Planning
 
     /// Asks the manager until it returns an answer or a valid plan, whose tasks are then in the order of execution.
-    private mutating func nextPlan() async throws -> Plan {
+    private mutating func nextPlan() async throws -> Team.Plan {
         var reason = ""
         for _ in 0..<PlanAndExecute.maximumInvalidPlans {
             requestCount += 1
@@ -84,8 +84,8 @@ struct PlanAndExecute {
                 history: dialog.history + [
                     .user(dialog.input, attachments: dialog.attachments), .assistant(reply.text),
                 ])
-            let plan = try reply.decode(Plan.self)
-            do throws(Plan.Problem) {
+            let plan = try reply.decode(Team.Plan.self)
+            do throws(Team.Plan.Problem) {
                 return try validated(plan)
             } catch {
                 reason = error.reason
@@ -97,19 +97,19 @@ struct PlanAndExecute {
             nextStep: "Describe the members more clearly, or give the manager a stronger model.")
     }
 
-    private func validated(_ plan: Plan) throws(Plan.Problem) -> Plan {
+    private func validated(_ plan: Team.Plan) throws(Team.Plan.Problem) -> Team.Plan {
         guard mustAnswer || plan.tasks.isEmpty else {
             let members = discussion.team.members.map(\.name)
-            return Plan(tasks: try plan.orderedTasks(members: members, completed: Set(results.keys)))
+            return Team.Plan(tasks: try plan.orderedTasks(members: members, completed: Set(results.keys)))
         }
         guard let answer = plan.answer, !answer.allSatisfy(\.isWhitespace) else {
-            throw Plan.Problem(reason: mustAnswer ? "It has no answer." : "It has neither tasks nor an answer.")
+            throw Team.Plan.Problem(reason: mustAnswer ? "It has no answer." : "It has neither tasks nor an answer.")
         }
-        return Plan(tasks: [], answer: answer)
+        return Team.Plan(tasks: [], answer: answer)
     }
 
     /// Returns the plan that may run, or `nil` if the reviewer wants another plan.
-    private mutating func review(_ plan: Plan) async throws -> Plan? {
+    private mutating func review(_ plan: Team.Plan) async throws -> Team.Plan? {
         guard let reviewer = options.reviewer else { return plan }
         context.setCustomStatus("Waiting for the review of the plan")
         let decision = try await discussion.ask(
@@ -133,11 +133,11 @@ struct PlanAndExecute {
         }
         guard let edited = decision.edited else { return plan }
         do {
-            let replacement = try validated(JSONDecoder().decode(Plan.self, from: Data(edited.utf8)))
+            let replacement = try validated(JSONDecoder().decode(Team.Plan.self, from: Data(edited.utf8)))
             dialog.history += [.user("The reviewer has replaced your plan with this one: \(edited)")]
             return replacement
         } catch {
-            let reason = (error as? Plan.Problem)?.reason ?? "It is not a plan in JSON."
+            let reason = (error as? Team.Plan.Problem)?.reason ?? "It is not a plan in JSON."
             dialog.input = "The reviewer wants the following instead, but it cannot run. \(reason)\n\(edited)"
             return nil
         }
@@ -146,7 +146,7 @@ struct PlanAndExecute {
     // MARK: Execution
 
     /// Runs each task as soon as its dependencies have completed, and prepares the report for the manager.
-    private mutating func execute(_ tasks: [Plan.Task]) async throws {
+    private mutating func execute(_ tasks: [Team.Plan.Task]) async throws {
         for task in tasks { results[task.id] = nil }
         var running: [String: AgentLimits] = [:]
         var ended: [String: Contribution] = [:]
@@ -202,7 +202,7 @@ struct PlanAndExecute {
         if !isOver { isOver = try await discussion.isOver() }
     }
 
-    private func request(for task: Plan.Task) -> AgentRequest {
+    private func request(for task: Team.Plan.Task) -> AgentRequest {
         let userMessages = discussion.messages.filter { $0.role == .user }.map {
             ChatMessage.user("The team works on this request: \($0.content)", attachments: $0.attachments)
         }
@@ -213,12 +213,12 @@ struct PlanAndExecute {
         return AgentRequest(task.instruction, history: userMessages + inputs)
     }
 
-    private func report(_ tasks: [Plan.Task], running: Set<String>, _ ended: [String: Contribution]) throws {
+    private func report(_ tasks: [Team.Plan.Task], running: Set<String>, _ ended: [String: Contribution]) throws {
         let progress = tasks.map { task in
-            let status: Plan.Progress.Status =
+            let status: Team.Plan.Progress.Status =
                 ended[task.id].map { $0.isFailure ? .failed : .completed }
                 ?? (running.contains(task.id) ? .running : .waiting)
-            return Plan.Progress(id: task.id, agent: task.agent, status: status)
+            return Team.Plan.Progress(id: task.id, agent: task.agent, status: status)
         }
         try context.setQueryValue(progress, for: "plan")
         context.setCustomStatus("\(ended.count) of \(tasks.count) tasks have ended")

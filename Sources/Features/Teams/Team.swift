@@ -50,7 +50,7 @@ public struct Team: TeamMember {
     }
 }
 
-/// An `Agent`, a ``Team`` or a ``Person`` that takes part in a team.
+/// An `Agent`, a ``Team`` or a ``Team/Person`` that takes part in a team.
 ///
 /// A value of any other type refers by its name to an agent that the application lists.
 public protocol TeamMember: Sendable {
@@ -62,33 +62,35 @@ public protocol TeamMember: Sendable {
 
 extension Agent: TeamMember {}
 
-/// A person who speaks in a team or reviews its plans.
-///
-/// Each turn is an approval request, so it reaches the person in the web UI, in chat, in Discord and through
-/// notifications. The note of the decision is the person's message.
-public struct Person: TeamMember, Codable, Hashable {
-    /// The name under which the person speaks.
-    public var name: String
-    /// The person's role, for planners and moderators.
-    public var description: String
-    /// The group whose members may answer, or `nil` for the user who gave the team its task.
-    public var group: String?
-    /// The time to wait for each answer.
-    public var timeout: Duration
-
-    /// Describes a person.
+extension Team {
+    /// A person who speaks in a team or reviews its plans.
     ///
-    /// - Parameters:
-    ///   - name: The name under which the person speaks.
-    ///   - description: The person's role. The default is empty.
-    ///   - group: The group whose members may answer. The default is the user who gave the team its task.
-    ///   - timeout: The time to wait for each answer. After it, a discussion continues without the person, and a plan
-    ///     counts as rejected. The default is one day.
-    public init(_ name: String, description: String = "", group: String? = nil, timeout: Duration = .days(1)) {
-        self.name = name
-        self.description = description
-        self.group = group
-        self.timeout = timeout
+    /// Each turn is an approval request, so it reaches the person in the web UI, in chat, in Discord and through
+    /// notifications. The note of the decision is the person's message.
+    public struct Person: TeamMember, Codable, Hashable {
+        /// The name under which the person speaks.
+        public var name: String
+        /// The person's role, for planners and moderators.
+        public var description: String
+        /// The group whose members may answer, or `nil` for the user who gave the team its task.
+        public var group: String?
+        /// The time to wait for each answer.
+        public var timeout: Duration
+
+        /// Describes a person.
+        ///
+        /// - Parameters:
+        ///   - name: The name under which the person speaks.
+        ///   - description: The person's role. The default is empty.
+        ///   - group: The group whose members may answer. The default is the user who gave the team its task.
+        ///   - timeout: The time to wait for each answer. After it, a discussion continues without the person, and a
+        ///     plan counts as rejected. The default is one day.
+        public init(_ name: String, description: String = "", group: String? = nil, timeout: Duration = .days(1)) {
+            self.name = name
+            self.description = description
+            self.group = group
+            self.timeout = timeout
+        }
     }
 }
 

@@ -10,12 +10,12 @@ struct TeamDefinition: Codable, Sendable {
         var name: String
         var description: String
         /// The person, or `nil` if the member is an agent or a team.
-        var person: Person?
+        var person: Team.Person?
 
         init(_ member: any TeamMember) {
             name = member.name
             description = member.description
-            person = member as? Person
+            person = member as? Team.Person
         }
     }
 

@@ -46,7 +46,7 @@ public struct TeamPattern: Sendable {
             coordinator: speaker.moderator, select: speaker.select)
     }
 
-    /// Lets a manager split the task into a ``Plan``, run its independent tasks in parallel, and write the answer.
+    /// Lets a manager split the task into a ``Team/Plan``, run its independent tasks in parallel, and write the answer.
     ///
     /// When the tasks are done or a failure blocks them, the manager either answers or writes a new plan.
     ///
@@ -58,7 +58,7 @@ public struct TeamPattern: Sendable {
     ///   - maxReplans: The number of further plans after the first. The manager must then answer. The default is 3.
     ///   - concurrency: The maximum number of tasks that run at the same time. The default is 8.
     public static func planAndExecute(
-        _ members: [any TeamMember], instructions: String = "", model: String? = nil, reviewer: Person? = nil,
+        _ members: [any TeamMember], instructions: String = "", model: String? = nil, reviewer: Team.Person? = nil,
         maxReplans: Int = 3, concurrency: Int = 8
     ) -> TeamPattern {
         let options = PlanAndExecute.Options(
@@ -68,7 +68,7 @@ public struct TeamPattern: Sendable {
             coordinator: { name in
                 Agent(
                     name, instructions: "\(PlanAndExecute.instructions)\n\n\(instructions)", model: model,
-                    output: .json(Plan.self))
+                    output: .json(Team.Plan.self))
             })
     }
 

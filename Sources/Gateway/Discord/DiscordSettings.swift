@@ -7,7 +7,7 @@ struct DiscordSettings: Sendable {
     /// The rules for one Discord server, or for direct messages.
     struct Place: Sendable {
         var tenant: String?
-        var scopes: Set<Scope> = [.runWorkflows]
+        var scopes: Set<AccessScope> = [.runWorkflows]
         /// The groups of each role, keyed by the role's id.
         var roles: [String: Set<String>] = [:]
         var approvalsChannel: String?
@@ -114,8 +114,8 @@ extension DiscordSettings.Place {
             }
             tenant = value
         case "scopes":
-            let allowed: Set<Scope> = [.runWorkflows, .readWorkflows, .manageWorkflows]
-            let named = items.compactMap(Scope.init)
+            let allowed: Set<AccessScope> = [.runWorkflows, .readWorkflows, .manageWorkflows]
+            let named = items.compactMap(AccessScope.init)
             guard value == "none" || named.count == items.count && allowed.isSuperset(of: named) else {
                 throw DiscordSettings.invalid(
                     setting,

@@ -8,7 +8,7 @@ struct GatewayAPI: Sendable {
     /// A regular expression that matches a pagination cursor.
     static let cursor = #"^([0-9]{1,15}\..+)?$"#
     /// The scopes besides `workflows:read` that can read a workflow. `workflows:run` reads only the caller's own.
-    static let readers: [Scope] = [.runWorkflows, .manageWorkflows]
+    static let readers: [AccessScope] = [.runWorkflows, .manageWorkflows]
 
     let trigger: TriggerEndpoint
     let status: StatusEndpoint

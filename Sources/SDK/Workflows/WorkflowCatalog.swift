@@ -86,7 +86,7 @@ package final class WorkflowCatalog: Sendable {
         let taskStreams = pools.map { StreamDescription(.agentTasks(for: $0)) }
         var options = GrainOptions()
         options.essentialCommands = [
-            Cancel.name, SubmitApproval.name, ClaimTask.name, ClearCrashes.name, DeleteWorkflow.name,
+            CancelWorkflow.name, SubmitApproval.name, ClaimTask.name, ClearCrashes.name, DeleteWorkflow.name,
         ]
         options.creatingCommands = [StartWorkflow.name]
         options.creatingTopic = Topics.workflowStartEvents

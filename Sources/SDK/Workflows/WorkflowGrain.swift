@@ -88,13 +88,13 @@ public struct WorkflowGrain: Grain {
             return NoReply()
         }
         Command(SubmitApproval.self) { grain, decide, turn in try await grain.submitApproval(decide, &turn) }
-        Command(Cancel.self) { grain, cancel, turn in try await grain.cancel(cancel, &turn) }
-        Command(Resume.self) { grain, _, turn in
+        Command(CancelWorkflow.self) { grain, cancel, turn in try await grain.cancel(cancel, &turn) }
+        Command(ResumeWorkflow.self) { grain, _, turn in
             try grain.authorize(turn.identity, to: .change, turn.key)
             try await grain.resume(&turn)
             return WorkflowSnapshot(workflowID: turn.key, state: grain.storedState).withoutOutput
         }
-        Command(Reset.self) { grain, reset, turn in
+        Command(ResetWorkflow.self) { grain, reset, turn in
             try grain.authorize(turn.identity, to: .manage, turn.key)
             try await grain.reset(to: reset.step, &turn)
             return WorkflowSnapshot(workflowID: turn.key, state: grain.storedState).withoutOutput
@@ -263,7 +263,7 @@ public struct WorkflowGrain: Grain {
         try await begin(&turn)
     }
 
-    private mutating func cancel(_ cancel: Cancel, _ turn: inout Turn) async throws -> WorkflowSnapshot {
+    private mutating func cancel(_ cancel: CancelWorkflow, _ turn: inout Turn) async throws -> WorkflowSnapshot {
         if turn.isNew, let parent = cancel.parent {
             // The cancellation arrived before the start event, which will find the workflow already cancelled.
             state.workflow = "unknown"

@@ -193,7 +193,7 @@ public struct WorkflowHandle<W: Workflow>: Sendable {
     /// - Parameter reason: The reason, at most 4,096 bytes. It is stored as the workflow's error. The default is
     ///   "cancelled".
     public func cancel(_ reason: String? = nil) async throws(OrchestraError) {
-        _ = try await grain.send(Cancel(reason: reason))
+        _ = try await grain.send(CancelWorkflow(reason: reason))
     }
 
     /// Deletes the workflow with its children, the memories that came from it, and the arguments and results of its
@@ -204,7 +204,7 @@ public struct WorkflowHandle<W: Workflow>: Sendable {
     public func delete() async throws(OrchestraError) { _ = try await grain.send(DeleteWorkflow()) }
 
     /// Retries a suspended workflow immediately. A workflow that is not suspended is left unchanged.
-    public func resume() async throws(OrchestraError) { _ = try await grain.send(Resume()) }
+    public func resume() async throws(OrchestraError) { _ = try await grain.send(ResumeWorkflow()) }
 
     /// Runs the workflow again from one of its steps, even after it has completed or failed.
     ///
@@ -215,7 +215,9 @@ public struct WorkflowHandle<W: Workflow>: Sendable {
     /// - Parameter step: The name of the first step to repeat.
     /// - Throws: ``OrchestraError`` with `notFound` if the workflow has not reached the step, or with `conflict` if it
     ///   was cancelled.
-    public func reset(to step: String) async throws(OrchestraError) { _ = try await grain.send(Reset(to: step)) }
+    public func reset(to step: String) async throws(OrchestraError) {
+        _ = try await grain.send(ResetWorkflow(to: step))
+    }
 
     /// Starts a copy of the workflow that runs a given step and all later ones.
     ///

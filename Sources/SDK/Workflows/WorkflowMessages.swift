@@ -76,7 +76,7 @@ public struct SubmitApproval: GrainCommand {
 }
 
 /// The command that retries a suspended workflow. See ``WorkflowHandle/resume()``.
-public struct Resume: GrainCommand {
+public struct ResumeWorkflow: GrainCommand {
     /// The workflow's status after the command.
     public typealias Reply = WorkflowSnapshot
     /// The command's name on the wire.
@@ -87,7 +87,7 @@ public struct Resume: GrainCommand {
 }
 
 /// The command that runs a workflow again from one of its steps. See ``WorkflowHandle/reset(to:)``.
-public struct Reset: GrainCommand {
+public struct ResetWorkflow: GrainCommand {
     /// The workflow's status after the command.
     public typealias Reply = WorkflowSnapshot
     /// The command's name on the wire.

@@ -181,7 +181,7 @@ package struct GetDocument: GrainQuery {
 
 /// The command that cancels a running workflow. Results that arrive later are dropped, and a finished workflow is left
 /// unchanged.
-public struct Cancel: GrainCommand {
+public struct CancelWorkflow: GrainCommand {
     /// The workflow's status after the command.
     public typealias Reply = WorkflowSnapshot
     /// The command's name on the wire.

@@ -59,7 +59,7 @@ package final class Access: Sendable {
     /// Checks that a principal has a required scope.
     ///
     /// - Throws: ``Problem`` 403 if the principal has neither the scope nor one of the alternatives.
-    func check(_ principal: Principal, has scope: Scope, or alternatives: [Scope]) throws(Problem) {
+    func check(_ principal: Principal, has scope: AccessScope, or alternatives: [AccessScope]) throws(Problem) {
         guard !principal.scopes.isDisjoint(with: alternatives + [scope]) else {
             var problem = Problem(
                 .forbidden, "forbidden",

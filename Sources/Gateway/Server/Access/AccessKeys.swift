@@ -9,7 +9,7 @@ package struct AccessKey: Codable, Sendable, Hashable {
     package var id: String
     /// The name of the key's holder. It appears in the audit log and in `decidedBy`.
     package var name: String
-    package var scopes: [Scope]
+    package var scopes: [AccessScope]
     /// The groups whose approval requests the key can decide, or `nil` for all groups.
     package var groups: [String]?
     /// The tenant whose workflows and grains the key can access.
@@ -22,7 +22,7 @@ package struct AccessKey: Codable, Sendable, Hashable {
 
     /// Generates a key. The returned text is shown to the user once and is never stored.
     package static func make(
-        name: String, scopes: [Scope], groups: [String]? = nil, tenant: Tenant = .none, now: Timestamp,
+        name: String, scopes: [AccessScope], groups: [String]? = nil, tenant: Tenant = .none, now: Timestamp,
         expiresAt: Timestamp? = nil
     ) -> (key: AccessKey, text: String) {
         var random = SystemRandomNumberGenerator()

@@ -3,7 +3,7 @@ import OrchestraCore
 import OrchestraWorkflows
 
 /// A permission of an API key, a token or a user whom a gateway extension has identified.
-public enum Scope: String, Codable, Sendable, Hashable, CaseIterable {
+public enum AccessScope: String, Codable, Sendable, Hashable, CaseIterable {
     /// Start workflows and conversations, and read, signal, resume and cancel the caller's own.
     case runWorkflows = "workflows:run"
     /// Read all workflows of the tenant.
@@ -20,14 +20,14 @@ public enum Scope: String, Codable, Sendable, Hashable, CaseIterable {
     case operateCluster = "cluster:operate"
 
     /// The scopes that a tenant's caller cannot have.
-    package static let ofCluster: Set<Scope> = [.readCluster, .operateCluster]
+    package static let ofCluster: Set<AccessScope> = [.readCluster, .operateCluster]
 }
 
 /// The sender of a request, as its credential describes it.
 struct Principal: Sendable {
     /// The identity that travels with the work.
     let caller: Caller
-    let scopes: Set<Scope>
+    let scopes: Set<AccessScope>
     let tenant: Tenant
     /// The time at which the credential expires, or `nil` if it never expires.
     let expiresAt: Timestamp?
@@ -37,7 +37,7 @@ struct Principal: Sendable {
 
     private init() {
         caller = .anonymous
-        scopes = Set(Scope.allCases)
+        scopes = Set(AccessScope.allCases)
         tenant = .none
         expiresAt = nil
     }
@@ -47,14 +47,15 @@ struct Principal: Sendable {
     /// `groups` lists the groups whose approval requests the user may decide. Pass `nil` for all groups.
     /// `otherRequesters` has the requester ids of the same person's linked accounts.
     init(
-        _ authentication: Caller.Authentication, user: String, tenant: Tenant, groups: Set<String>?, scopes: Set<Scope>,
+        _ authentication: Caller.Authentication, user: String, tenant: Tenant, groups: Set<String>?,
+        scopes: Set<AccessScope>,
         keyID: String? = nil, claims: [String: JSONValue] = [:], otherRequesters: Set<String> = [],
         expiresAt: Timestamp?
     ) {
-        self.scopes = tenant == .none ? scopes : scopes.subtracting(Scope.ofCluster)
+        self.scopes = tenant == .none ? scopes : scopes.subtracting(AccessScope.ofCluster)
         self.tenant = tenant
         self.expiresAt = expiresAt
-        let permissions: [Scope: Caller.Permission] = [
+        let permissions: [AccessScope: Caller.Permission] = [
             .readWorkflows: .read, .manageWorkflows: .manage, .decide: .decide,
         ]
         var fields = Caller.Fields()
@@ -73,7 +74,7 @@ struct Principal: Sendable {
     var hasExpired: Bool { expiresAt.map { $0 <= .now } ?? false }
 
     /// The tenant that the caller may read, or `nil` for all tenants.
-    var readableTenant: Tenant? { scopes.isDisjoint(with: Scope.ofCluster) ? tenant : nil }
+    var readableTenant: Tenant? { scopes.isDisjoint(with: AccessScope.ofCluster) ? tenant : nil }
 
     /// Resolves a name that the caller uses to a key in the cluster.
     ///

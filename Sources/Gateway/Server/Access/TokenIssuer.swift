@@ -94,7 +94,7 @@ package final class TokenIssuer: Sendable {
         }
         return Principal(
             .token, user: subject, tenant: tenant, groups: Set(claims.texts("groups")),
-            scopes: Set(scopes.compactMap(Scope.init)), claims: claims, expiresAt: end)
+            scopes: Set(scopes.compactMap(AccessScope.init)), claims: claims, expiresAt: end)
     }
 
     /// Refreshes the issuer's keys periodically until the task is cancelled.

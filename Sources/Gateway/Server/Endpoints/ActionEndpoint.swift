@@ -109,7 +109,7 @@ struct ActionEndpoint: Sendable {
         let id = try context.workflowID(isChange: true)
         let calls = calls.from(context)
         return try await bodies.members([], request, context) { _ in
-            let reply = try await calls.send(Resume(), to: id, timeout: limits.callTimeout * 2)
+            let reply = try await calls.send(ResumeWorkflow(), to: id, timeout: limits.callTimeout * 2)
             return .json(.ok, try await calls.answer(for: context.principal, reply, timeout: limits.callTimeout))
         }
     }
@@ -126,7 +126,7 @@ struct ActionEndpoint: Sendable {
             }
             context.audit?.note(["step": step])
             _ = try await admission.checkRepetition(of: id, calls)
-            let reply = try await calls.send(Reset(to: step), to: id, timeout: limits.callTimeout * 2)
+            let reply = try await calls.send(ResetWorkflow(to: step), to: id, timeout: limits.callTimeout * 2)
             return .json(.ok, try await calls.answer(for: context.principal, reply, timeout: limits.callTimeout))
         }
     }

@@ -25,7 +25,7 @@ struct MemoryEndpoint: Sendable {
     }
 
     private func add(
-        to routes: inout Routes, _ prefix: String, name: String, owner: String, for permission: Scope,
+        to routes: inout Routes, _ prefix: String, name: String, owner: String, for permission: AccessScope,
         scope: @escaping @Sendable (Routes.Context) throws -> MemoryScope
     ) {
         func add(_ method: HTTPRequest.Method, _ path: String, _ endpoint: Endpoint, _ handler: @escaping Handler) {

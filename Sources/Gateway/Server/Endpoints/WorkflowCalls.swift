@@ -82,7 +82,7 @@ struct WorkflowCalls: Sendable {
         -> WorkflowSnapshot
     {
         try await send(
-            Cancel(reason: "cancelled through the API\(name.map { " by \($0)" } ?? "")"), to: workflowID,
+            CancelWorkflow(reason: "cancelled through the API\(name.map { " by \($0)" } ?? "")"), to: workflowID,
             timeout: timeLeft)
     }
 

@@ -49,7 +49,7 @@ public struct GatewayContext: Sendable {
     ///     private channels such as direct messages. The default is `false`.
     /// - Throws: `OrchestraError` with `invalidArgument` for an invalid account or tenant, or with `unavailable`.
     public func user(
-        account: String, tenant: String? = nil, scopes: Set<Scope> = [.runWorkflows], groups: Set<String> = [],
+        account: String, tenant: String? = nil, scopes: Set<AccessScope> = [.runWorkflows], groups: Set<String> = [],
         followsLinkAcrossTenants: Bool = false
     ) async throws(OrchestraError) -> GatewayUser {
         let identity = try identity(of: account)
@@ -70,7 +70,7 @@ public struct GatewayContext: Sendable {
         let principal = Principal(
             authentication, user: user, tenant: linked.tenant.flatMap(Tenant.init) ?? .none,
             groups: linked.tenant == tenant ? groups : [],
-            scopes: scopes.intersection(link.scopes.compactMap(Scope.init) + [.decide]), keyID: linked.keyID,
+            scopes: scopes.intersection(link.scopes.compactMap(AccessScope.init) + [.decide]), keyID: linked.keyID,
             claims: linked.claims, otherRequesters: unlinked.caller.requesters, expiresAt: link.grant.expiresAt)
         return GatewayUser(principal, services)
     }

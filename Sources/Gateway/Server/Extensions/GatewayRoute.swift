@@ -47,7 +47,7 @@ public struct GatewayRoute: Sendable {
     ///   - scope: The scope that a caller needs.
     ///   - handler: Returns the response. The request's body is limited to 1 MiB.
     public init(
-        _ method: Method, _ path: String, summary: String, scope: Scope,
+        _ method: Method, _ path: String, summary: String, scope: AccessScope,
         handler: @escaping @Sendable (GatewayRequest) async throws -> GatewayResponse
     ) {
         let endpoint = Endpoint("", summary, for: scope, answer: [:], contentType: "*/*")
@@ -69,7 +69,7 @@ public struct GatewayRoute: Sendable {
     ///   - scope: The scope that a caller needs.
     ///   - handler: Returns the response's body. Its type determines the schema in the OpenAPI document.
     public static func get<Output: Codable & Sendable>(
-        _ path: String, summary: String, scope: Scope,
+        _ path: String, summary: String, scope: AccessScope,
         handler: @escaping @Sendable (GatewayRequest) async throws -> Output
     ) -> GatewayRoute {
         var route = GatewayRoute(.get, path, summary: summary, scope: scope) { try .json(await handler($0)) }
@@ -87,7 +87,7 @@ public struct GatewayRoute: Sendable {
     ///   - handler: Receives the decoded body, of up to 1 MiB, and returns the response's body. Their types determine
     ///     the schemas in the OpenAPI document.
     public static func post<Input: Decodable & Sendable, Output: Codable & Sendable>(
-        _ path: String, summary: String, scope: Scope,
+        _ path: String, summary: String, scope: AccessScope,
         handler: @escaping @Sendable (Input, GatewayRequest) async throws -> Output
     ) -> GatewayRoute {
         var route = GatewayRoute(.post, path, summary: summary, scope: scope) { request in

@@ -23,7 +23,7 @@ struct UserServices: Sendable {
 /// missing scope, `overloaded` above the rate limit, and `unavailable` during an outage.
 public struct GatewayUser: Sendable {
     /// The scopes that can each read at least the user's own workflows.
-    static let readingScopes: [Scope] = [.readWorkflows, .runWorkflows, .manageWorkflows]
+    static let readingScopes: [AccessScope] = [.readWorkflows, .runWorkflows, .manageWorkflows]
 
     let principal: Principal
     private let services: UserServices
@@ -45,7 +45,7 @@ public struct GatewayUser: Sendable {
     public var caller: Caller { principal.caller }
 
     /// The user's permissions.
-    public var scopes: Set<Scope> { principal.scopes }
+    public var scopes: Set<AccessScope> { principal.scopes }
 
     /// A client that acts as the user and is restricted to the user's tenant.
     ///
@@ -167,7 +167,7 @@ public struct GatewayUser: Sendable {
     // MARK: Checks
 
     /// Checks the rate limit, and that the user has one of the scopes.
-    func admit(_ scopes: [Scope]) throws(OrchestraError) {
+    func admit(_ scopes: [AccessScope]) throws(OrchestraError) {
         do throws(Problem) {
             if let rateName { try services.access.checkRate(of: rateName) }
             try services.access.check(principal, has: scopes[0], or: Array(scopes.dropFirst()))
@@ -184,7 +184,7 @@ public struct GatewayUser: Sendable {
 
     /// Checks and audits an operation that changes a workflow. `body` receives the workflow's key.
     private func change<Result>(
-        _ action: String, _ id: String, scopes: [Scope], _ body: (String) async throws -> Result
+        _ action: String, _ id: String, scopes: [AccessScope], _ body: (String) async throws -> Result
     ) async throws -> Result {
         func audit(_ status: String) {
             guard caller.user != nil else { return }

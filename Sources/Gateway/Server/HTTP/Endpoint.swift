@@ -52,9 +52,9 @@ struct Endpoint: Sendable {
     /// The summary in the OpenAPI document, or `nil` to leave the endpoint out of the document.
     var summary: String?
     /// The scope that a caller needs, or `nil` if the endpoint requires no authentication.
-    var scope: Scope?
+    var scope: AccessScope?
     /// Other scopes that also admit a caller. The workflow then checks what that caller may do with it.
-    var alternativeScopes: [Scope]
+    var alternativeScopes: [AccessScope]
     var parameters: [Parameter] = []
     /// The schema of the request's body.
     var body: JSONValue?
@@ -66,7 +66,7 @@ struct Endpoint: Sendable {
     var contentType: String
 
     init(
-        _ name: String, _ summary: String? = nil, for scope: Scope? = nil, or alternatives: [Scope] = [],
+        _ name: String, _ summary: String? = nil, for scope: AccessScope? = nil, or alternatives: [AccessScope] = [],
         _ parameters: [Parameter] = [],
         body: JSONValue? = nil, needsBody: Bool = true, status: HTTPResponse.Status = .ok, answer: JSONValue? = nil,
         contentType: String = "application/json"

@@ -38,18 +38,18 @@ struct CreateKey: AsyncParsableCommand {
 
     @Option(
         help: ArgumentHelp(
-            "The key's scopes: all, or some of \(Scope.allCases.map(\.rawValue).joined(separator: ", ")).",
+            "The key's scopes: all, or some of \(AccessScope.allCases.map(\.rawValue).joined(separator: ", ")).",
             valueName: "scopes"),
         transform: { text in
-            if text == "all" { return Scope.allCases }
+            if text == "all" { return AccessScope.allCases }
             return try text.split(separator: ",").map { name in
-                guard let scope = Scope(rawValue: String(name)) else {
+                guard let scope = AccessScope(rawValue: String(name)) else {
                     throw ValidationError("\"\(name)\" is not a valid scope.")
                 }
                 return scope
             }
         })
-    var scopes: [Scope]
+    var scopes: [AccessScope]
 
     @Option(help: ArgumentHelp("The approver groups that the key may act for. Default: all.", valueName: "groups"))
     var groups: String?
@@ -81,10 +81,10 @@ struct CreateKey: AsyncParsableCommand {
             throw ValidationError("A key's name must be a single line of 1 to 100 bytes.")
         }
         if tenant != nil {
-            guard scopes.count == Scope.allCases.count || Scope.ofCluster.isDisjoint(with: scopes) else {
+            guard scopes.count == AccessScope.allCases.count || AccessScope.ofCluster.isDisjoint(with: scopes) else {
                 throw ValidationError("A tenant's key cannot have the scopes cluster:read or cluster:operate.")
             }
-            scopes.removeAll(where: Scope.ofCluster.contains)
+            scopes.removeAll(where: AccessScope.ofCluster.contains)
         }
         guard !scopes.isEmpty else { throw ValidationError("--scopes is empty. Specify at least one scope.") }
         // A key without groups could not decide any approval request, and the cause would be hard to find.

@@ -20,7 +20,8 @@ struct WorkflowCommand: AsyncParsableCommand {
             """,
         subcommands: [
             ListWorkflows.self, ListApprovals.self, ShowWorkflow.self, ApproveStep.self, RejectStep.self,
-            SignalWorkflow.self, CancelWorkflow.self, ResumeWorkflow.self, ResetWorkflow.self, ForkWorkflow.self,
+            SignalWorkflow.self, CancelWorkflowCommand.self, ResumeWorkflowCommand.self, ResetWorkflowCommand.self,
+            ForkWorkflow.self,
             BatchWorkflows.self, ReplayWorkflows.self, ExportWorkflow.self,
         ])
 }
@@ -168,7 +169,7 @@ struct SignalWorkflow: AsyncParsableCommand {
     }
 }
 
-struct CancelWorkflow: AsyncParsableCommand {
+struct CancelWorkflowCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "cancel", abstract: "Cancel a workflow. The workflow can still run compensation steps.",
         discussion: """
@@ -184,11 +185,11 @@ struct CancelWorkflow: AsyncParsableCommand {
 
     func run() async throws {
         let grain = try await workflow.connect(cluster)
-        Console.print("\(try await grain.send(Cancel(reason: reason), timeout: cluster.timeLeft).status)")
+        Console.print("\(try await grain.send(CancelWorkflow(reason: reason), timeout: cluster.timeLeft).status)")
     }
 }
 
-struct ResumeWorkflow: AsyncParsableCommand {
+struct ResumeWorkflowCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "resume", abstract: "Retry a suspended workflow immediately.",
         discussion: "  \(commandName) workflow resume WORKFLOW_ID")
@@ -197,11 +198,11 @@ struct ResumeWorkflow: AsyncParsableCommand {
     @OptionGroup var cluster: SiloOptions
 
     func run() async throws {
-        Console.print(try await workflow.connect(cluster).send(Resume(), timeout: cluster.timeLeft).statusLine)
+        Console.print(try await workflow.connect(cluster).send(ResumeWorkflow(), timeout: cluster.timeLeft).statusLine)
     }
 }
 
-struct ResetWorkflow: AsyncParsableCommand {
+struct ResetWorkflowCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "reset", abstract: "Run a workflow again from one of its steps.",
         discussion: "  \(commandName) workflow reset WORKFLOW_ID --to draft")
@@ -214,7 +215,8 @@ struct ResetWorkflow: AsyncParsableCommand {
     @OptionGroup var cluster: SiloOptions
 
     func run() async throws {
-        Console.print(try await workflow.connect(cluster).send(Reset(to: to), timeout: cluster.timeLeft).statusLine)
+        Console.print(
+            try await workflow.connect(cluster).send(ResetWorkflow(to: to), timeout: cluster.timeLeft).statusLine)
     }
 }
 

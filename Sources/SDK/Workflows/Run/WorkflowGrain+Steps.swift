@@ -126,7 +126,7 @@ extension WorkflowGrain {
     }
 
     func cancelChild(_ step: PendingStep, _ reason: String, _ turn: inout Turn) throws {
-        var cancel = Cancel(reason: reason, parent: "\(turn.key)/\(step.number)")
+        var cancel = CancelWorkflow(reason: reason, parent: "\(turn.key)/\(step.number)")
         // A child that has started is deleted instead, and must not begin to compensate.
         if state.deletedAt != nil { cancel.onlyPreventsStart = true }
         try turn.tell(cancel, to: WorkflowGrain.type, key: WorkflowGrain.child(of: turn.key, step: Int(step.number)))

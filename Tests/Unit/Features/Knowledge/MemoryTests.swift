@@ -53,7 +53,7 @@ import Testing
 
     @Test(arguments: ["signal", "note"], [false, true])
     func anotherUsersInstructionsCannotRecallAMemory(channel: String, isOwner: Bool) async throws {
-        let pause = Person("pause", group: "staff")
+        let pause = Team.Person("pause", group: "staff")
         let team = Team("line", .sequential([pause, Self.agents[0]]))
         let cluster = try await TestCluster(agents: [team.agent, Self.agents[0]], model: Self.model)
         let ada = try cluster.client(as: Caller(tenant: "acme", user: "ada", groups: ["staff"]))

@@ -40,7 +40,7 @@ private let done = #"Here it is: {"tasks": [], "answer": "done"}"#
 
     @Test func tasksReceiveEachResultOnceAndTheReviewersNote() async throws {
         let script = Script(plan("x a first", "y b second x x x"), done)
-        let team = Team("t", .planAndExecute(members, reviewer: Person("dana")))
+        let team = Team("t", .planAndExecute(members, reviewer: Team.Person("dana")))
         let cluster = try await TestCluster(agents: [team.agent], model: script.model)
         let run = try await cluster.run(team)
         try await run.submitApproval("t: review #1", Approval(isApproved: true, note: "Only red."))
@@ -50,7 +50,7 @@ private let done = #"Here it is: {"tasks": [], "answer": "done"}"#
     }
 
     @Test func reviewerCanReplaceAPlanWithAnAnswer() async throws {
-        let team = Team("t", .planAndExecute(members, reviewer: Person("dana")))
+        let team = Team("t", .planAndExecute(members, reviewer: Team.Person("dana")))
         let cluster = try await TestCluster(agents: [team.agent], model: Script(plan("x a first")).model)
         let run = try await cluster.run(team)
         let edit = #"{"tasks": [], "answer": "Nothing to do."}"#
@@ -60,11 +60,11 @@ private let done = #"Here it is: {"tasks": [], "answer": "done"}"#
 
     @Test func independentTasksRunInParallelAndDependentOnesReceiveResults() async throws {
         let script = Script(plan("z b join x y", "x dana first", "y a second"), done)
-        let team = Team("t", .planAndExecute(members + [Person("dana")]))
+        let team = Team("t", .planAndExecute(members + [Team.Person("dana")]))
         let cluster = try await TestCluster(agents: [team.agent], model: script.model)
         let run = try await cluster.run(team)
         try await cluster.advance(by: .seconds(1))
-        let progress = try await run.query("plan", as: [Plan.Progress].self)
+        let progress = try await run.query("plan", as: [Team.Plan.Progress].self)
         #expect(progress?.map(\.status) == [.running, .completed, .waiting])
         try await run.submitApproval("t: task #1 [x]", Approval(isApproved: true, note: "one"))
         #expect(try await run.result() == "done")
@@ -106,7 +106,7 @@ private let done = #"Here it is: {"tasks": [], "answer": "done"}"#
 
     @Test func reviewerRejectsAndEditsPlans() async throws {
         let script = Script(plan("x a first"), plan("x a second"), plan("x a third"), done)
-        let team = Team("t", .planAndExecute(members, reviewer: Person("lead", group: "leads")))
+        let team = Team("t", .planAndExecute(members, reviewer: Team.Person("lead", group: "leads")))
         let cluster = try await TestCluster(agents: [team.agent], model: script.model)
         let run = try await cluster.run(team)
         try await run.submitApproval("t: review #1", Approval(isApproved: false, note: "Too risky."))
@@ -119,7 +119,7 @@ private let done = #"Here it is: {"tasks": [], "answer": "done"}"#
 
     @Test func steeringStopsThePlanAndReachesTheManager() async throws {
         let script = Script(plan("x dana first", "y a second x"), done)
-        let team = Team("t", .planAndExecute(members + [Person("dana")], maxReplans: 0))
+        let team = Team("t", .planAndExecute(members + [Team.Person("dana")], maxReplans: 0))
         let cluster = try await TestCluster(agents: [team.agent], model: script.model)
         let run = try await cluster.run(team)
         try await cluster.advance(by: .seconds(1))

@@ -133,7 +133,7 @@ extension TestCluster {
     }
 
     @Test func personSpeaksThroughAnApprovalRequest() async throws {
-        let team = Team("panel", .groupChat([a, Person("dana", group: "experts")]), until: [.maxMessages(5)])
+        let team = Team("panel", .groupChat([a, Team.Person("dana", group: "experts")]), until: [.maxMessages(5)])
         let cluster = try await TestCluster(agents: [team.agent], model: echo)
         let run = try await cluster.run(team)
         try await run.submitApproval("panel: dana 2", Approval(isApproved: true, note: "Try blue."))
@@ -276,7 +276,7 @@ extension TestCluster {
     }
 
     @Test func runningTeamSurvivesADeploymentThatChangesIt() async throws {
-        let person = Person("dana")
+        let person = Team.Person("dana")
         let cluster = try await TestCluster(agents: [Team("t", .sequential([a, person, b])).agent], model: echo)
         let run = try await cluster.client.start(Conversation(with: "t", input: "task"))
         try await cluster.advance(by: .seconds(1))
@@ -287,7 +287,7 @@ extension TestCluster {
 
     @Test func laterMessageInterruptsATeam() async throws {
         let model = ScriptedModel(answering: { .assistant($0.last) })
-        let team = Team("t", .groupChat([a, Person("dana")]), until: [.mentions("stop")])
+        let team = Team("t", .groupChat([a, Team.Person("dana")]), until: [.mentions("stop")])
         let cluster = try await TestCluster(agents: [team.agent], model: model)
         let chat = try await cluster.client.conversation("chat", with: "t")
         try await chat.post("wait", messageID: "1")

@@ -49,15 +49,15 @@ import Testing
     // MARK: Fixtures
 
     private static let now = Timestamp.now
-    private static let all = AccessKey.make(name: "root", scopes: Scope.allCases, now: now)
+    private static let all = AccessKey.make(name: "root", scopes: AccessScope.allCases, now: now)
     private static let reader = AccessKey.make(name: "reader", scopes: [.readWorkflows], now: now)
     private static let acme = AccessKey.make(
         name: "acme", scopes: [.runWorkflows, .readWorkflows, .callGrains], tenant: Tenant("acme")!, now: now)
     private static let other = AccessKey.make(
         name: "other", scopes: [.runWorkflows, .readWorkflows], tenant: Tenant("other")!, now: now)
     private static let expired = AccessKey.make(
-        name: "old", scopes: Scope.allCases, now: now, expiresAt: now.advanced(by: .seconds(-1)))
-    private static let revoked = AccessKey.make(name: "gone", scopes: Scope.allCases, now: now)
+        name: "old", scopes: AccessScope.allCases, now: now, expiresAt: now.advanced(by: .seconds(-1)))
+    private static let revoked = AccessKey.make(name: "gone", scopes: AccessScope.allCases, now: now)
 
     private static let issuers = [
         SigningKey(.rs256, id: "rsa"), SigningKey(.es256, id: "curve"), SigningKey(.eddsa, id: "edwards"),

@@ -89,7 +89,7 @@ final class ScriptedCluster: StartEventSink, GrainCallHandler {
                 guard var entry = state.workflows[request.grain.key] else {
                     return .failure(OrchestraError(.notFound, "no such grain"))
                 }
-                if request.method == Cancel.name, entry.snapshot.status == .running {
+                if request.method == CancelWorkflow.name, entry.snapshot.status == .running {
                     entry.snapshot.status = .cancelled
                     entry.snapshot.error = "cancelled"
                     entry.version += 1

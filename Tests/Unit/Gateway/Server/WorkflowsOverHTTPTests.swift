@@ -269,7 +269,7 @@ import Testing
             try await eventually("an approval is pending") {
                 try await !cluster.client.pendingApprovals().requests.isEmpty
             }
-            _ = try await fork.send(Cancel(reason: "enough"))
+            _ = try await fork.send(CancelWorkflow(reason: "enough"))
             try await cluster.advance(by: .minutes(2))
             let connection = try await RawConnection(port: port)
             defer { connection.close() }

@@ -39,7 +39,7 @@ import Testing
         try await asking.submitApproval("send", Approval(isApproved: true))
         _ = try await asking.result()
         let grain = try cluster.client.grain(WorkflowGrain.self, key: asking.id)
-        #expect(try await grain.send(Resume()).output == nil)
-        #expect(try await grain.send(Cancel(reason: nil)).output == nil)
+        #expect(try await grain.send(ResumeWorkflow()).output == nil)
+        #expect(try await grain.send(CancelWorkflow(reason: nil)).output == nil)
     }
 }

@@ -349,13 +349,13 @@ import Testing
         try await bench.serve { bench in
             try await bench.idle()
             let workflow = try OrchestraClient(handler: bench).grain(WorkflowGrain.self, key: "w")
-            #expect(try await workflow.send(Cancel(reason: "no longer needed")).status == .cancelled)
+            #expect(try await workflow.send(CancelWorkflow(reason: "no longer needed")).status == .cancelled)
             try finish(bench, task: "w/0")
             try await bench.idle()
             let snapshot = try await status(bench)
             #expect((snapshot.status, snapshot.error) == (.cancelled, "no longer needed"))
             let missing = try OrchestraClient(handler: bench).grain(WorkflowGrain.self, key: "missing")
-            await expectCode(.notFound) { _ = try await missing.send(Cancel()) }
+            await expectCode(.notFound) { _ = try await missing.send(CancelWorkflow()) }
         }
     }
 
@@ -367,7 +367,7 @@ import Testing
             bench.log.setOperationHook { try? await Task.sleep(for: .milliseconds(50)) }
             try start(bench, "summarize")
             let workflow = try OrchestraClient(handler: bench).grain(WorkflowGrain.self, key: "w")
-            #expect(try await workflow.send(Cancel()).status == .cancelled)
+            #expect(try await workflow.send(CancelWorkflow()).status == .cancelled)
         }
     }
 

@@ -173,7 +173,7 @@ import Testing
             desk.bench.log.blockCommits(true)
             async let signal = desk.workflow.send(DeliverSignal("go", 1))
             try await eventually("the signal is being committed", desk) { desk.bench.log.blockedCommits == 1 }
-            async let end = desk.workflow.send(Cancel(reason: "enough"))
+            async let end = desk.workflow.send(CancelWorkflow(reason: "enough"))
             try await eventually("the cancellation waits", desk) {
                 desk.bench.runtime.withPartition { !$0.mailbox.isEmpty }
             }

@@ -166,7 +166,7 @@ import Testing
 
     private func cancelBooking(_ desk: WorkflowBench) async throws {
         try await desk.until { $0.waiting == ["book"] }
-        _ = try await desk.workflow.send(Cancel(reason: "rain"))
+        _ = try await desk.workflow.send(CancelWorkflow(reason: "rain"))
         try await desk.until { $0.waiting == ["release"] }
     }
 
@@ -251,7 +251,7 @@ import Testing
             try await eventually("no reminder is scheduled") {
                 try later.bench.committed(GrainID(type: WorkflowGrain.type, key: "w"))?.timers.isEmpty == true
             }
-            _ = try await later.workflow.send(Resume())
+            _ = try await later.workflow.send(ResumeWorkflow())
             #expect(try await later.finished().output == "paid, Rome")
         }
     }
@@ -267,7 +267,7 @@ import Testing
             later.bench.clock.advance(.minutes(10))
             try await later.bench.idle()
             #expect(try await later.status().status == .suspended, "there is no automatic retry")
-            _ = try await later.workflow.send(Resume())
+            _ = try await later.workflow.send(ResumeWorkflow())
             #expect(try await later.finished().output == "paid")
         }
         #expect(try later.bench.deadLetters.isEmpty)
@@ -322,7 +322,7 @@ import Testing
             try await desk.bench.idle()
             #expect(try await desk.status().status == .suspended, "there is no automatic retry")
             Thinker.mayContinue.use { $0 = true }
-            _ = try await desk.workflow.send(Resume())
+            _ = try await desk.workflow.send(ResumeWorkflow())
             #expect(try await desk.finished().output == "thought")
         }
     }

@@ -159,7 +159,7 @@ import Testing
             let step = try #require(try desk.state.execution.pendingSteps.first?.name)
             _ = try await desk.workflow.send(DeliverSignal("word", "go"))
             try await desk.until { !$0.waiting.isEmpty }
-            _ = try await desk.workflow.send(Reset(to: step))
+            _ = try await desk.workflow.send(ResetWorkflow(to: step))
             let after = try await desk.workflow.query(GetEvents(after: told.last?.id)).value.events
             #expect(after.map(\.name) == ["step", "step"])
         }
@@ -215,7 +215,7 @@ import Testing
             try await other.serve { other in
                 try other.answer("w/0", "never mind")
                 try await eventually("the workflow suspends") { try await other.status().status == .suspended }
-                _ = try await other.workflow.send(Resume())
+                _ = try await other.workflow.send(ResumeWorkflow())
                 let error = try await other.status().error ?? ""
                 #expect(error.contains(reason), "\(error)")
             }
@@ -223,7 +223,7 @@ import Testing
         }
         let same = try WorkflowBench(after: desk, workflows: [SecondVersion.self, Review.self])
         try await same.serve { same in
-            _ = try await same.workflow.send(Resume())
+            _ = try await same.workflow.send(ResumeWorkflow())
             try await same.work(Self.answer) { $0.isFinished }
             #expect(try await same.status().output == "reader(never mind)")
             try same.start(Review(text: "y"), id: "v")
@@ -416,7 +416,7 @@ import Testing
         try await desk.serve { desk in
             try await desk.until { $0.waiting == ["pay"] }
             try await eventually("the trip is booked") { try await desk.bench.total("booked") == 2 }
-            #expect(try await desk.workflow.send(Cancel(reason: "rain")).status == .cancelled)
+            #expect(try await desk.workflow.send(CancelWorkflow(reason: "rain")).status == .cancelled)
             try await eventually("the booking is undone") { try await desk.bench.total("returned") == 2 }
             #expect(try await desk.status().error == "rain")
         }
