@@ -12,44 +12,47 @@ package enum Certificates {
 
     /// Writes the files of a valid cluster node to a folder.
     package static func cluster(in folder: URL) throws -> Files {
-        try files(in: folder, "node", nodeCertificate, nodeKey, root: clusterRoot)
+        try files(in: folder, name: "node", certificate: nodeCertificate, key: nodeKey, root: clusterRoot)
     }
 
     /// Writes the files of a node that trusts the cluster's authority but is signed by another one.
     package static func stranger(in folder: URL) throws -> Files {
-        try files(in: folder, "stranger", strangerCertificate, strangerKey, root: clusterRoot)
+        try files(in: folder, name: "stranger", certificate: strangerCertificate, key: strangerKey, root: clusterRoot)
     }
 
     /// Writes the files of a node that is signed by the cluster's authority but trusts only another one.
     package static func distrustful(in folder: URL) throws -> Files {
-        try files(in: folder, "distrustful", nodeCertificate, nodeKey, root: otherRoot)
+        try files(in: folder, name: "distrustful", certificate: nodeCertificate, key: nodeKey, root: otherRoot)
     }
 
     /// Writes a certificate that is valid only for agent nodes and for silos whose node id starts with `a-`.
     package static func narrow(in folder: URL) throws -> Files {
-        try files(in: folder, "narrow", narrowCertificate, nodeKey, root: clusterRoot)
+        try files(in: folder, name: "narrow", certificate: narrowCertificate, key: nodeKey, root: clusterRoot)
     }
 
     /// Writes the files of a cluster node whose certificate was valid only in January 2020.
     package static func expired(in folder: URL) throws -> Files {
-        try files(in: folder, "expired", expiredCertificate, nodeKey, root: clusterRoot)
+        try files(in: folder, name: "expired", certificate: expiredCertificate, key: nodeKey, root: clusterRoot)
     }
 
     /// Writes the files of a cluster node whose key is encrypted with the passphrase "secret".
     package static func encrypted(in folder: URL) throws -> Files {
-        try files(in: folder, "encrypted", nodeCertificate, encryptedNodeKey, root: clusterRoot)
+        try files(in: folder, name: "encrypted", certificate: nodeCertificate, key: encryptedNodeKey, root: clusterRoot)
     }
 
     /// Writes a certificate with two keys that do not match it. One key uses the same algorithm, and one uses another.
     package static func mismatched(in folder: URL) throws -> [Files] {
         [
-            try files(in: folder, "mismatched", nodeCertificate, strangerKey, root: clusterRoot),
-            try files(in: folder, "mismatched-ed25519", nodeCertificate, ed25519Key, root: clusterRoot),
+            try files(
+                in: folder, name: "mismatched", certificate: nodeCertificate, key: strangerKey, root: clusterRoot),
+            try files(
+                in: folder, name: "mismatched-ed25519", certificate: nodeCertificate, key: ed25519Key, root: clusterRoot
+            ),
         ]
     }
 
     private static func files(
-        in folder: URL, _ name: String, _ certificate: String, _ key: String, root: String
+        in folder: URL, name: String, certificate: String, key: String, root: String
     ) throws -> Files {
         func write(_ text: String, _ kind: String) throws -> String {
             let file = folder.appending(path: "\(name)-\(kind).pem")

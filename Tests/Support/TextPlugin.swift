@@ -6,9 +6,12 @@ package func textPlugin() throws -> KernelPlugin {
     try KernelPlugin(
         "text",
         functions: [
-            KernelFunction("upper", "Upper case.", FunctionParameter("input", "A text.")) { $0.uppercased() },
+            KernelFunction("upper", "Upper case.", parameter: FunctionParameter("input", "A text.")) {
+                $0.uppercased()
+            },
             KernelFunction(
-                "join", "Joins two texts.", FunctionParameter("first"), FunctionParameter("second", default: "?")
+                "join", "Joins two texts.", first: FunctionParameter("first"),
+                second: FunctionParameter("second", default: "?")
             ) { first, second in "\(first)+\(second)" },
             KernelFunction("fail", "Always fails.") { (_: FunctionContext) -> String in
                 throw KernelError(.functionFailed, "no luck today")

@@ -31,8 +31,8 @@ struct MembershipSimulation {
         }
     }
 
-    private static func row(
-        _ nodes: Int, _ measure: String, _ numbers: Samples, seeds: UInt64, unit: String, decimals: Int = 2
+    private static func printRow(
+        nodes: Int, measure: String, samples numbers: Samples, seeds: UInt64, unit: String, decimals: Int = 2
     ) {
         let median = text(numbers.quantile(0.5), decimals: decimals)
         let tail = text(numbers.quantile(0.99), decimals: decimals)
@@ -58,7 +58,7 @@ struct MembershipSimulation {
     private static func joins(_ nodes: Int, seeds: UInt64) {
         var times = Samples()
         for seed in 1...seeds { times.add(JoinExperiment.join(nodeCount: nodes, seed: seed)) }
-        row(nodes, "join: time to reach 99.99% of nodes", times, seeds: seeds, unit: "s")
+        printRow(nodes: nodes, measure: "join: time to reach 99.99% of nodes", samples: times, seeds: seeds, unit: "s")
     }
 
     private static func partitions(_ nodes: Int, seeds: UInt64) {
@@ -69,8 +69,12 @@ struct MembershipSimulation {
             splitTime.add(outcome.splitTime)
             healed.add(outcome.healed)
         }
-        row(nodes, "120 s partition: time until each half converges", splitTime, seeds: seeds, unit: "s")
-        row(nodes, "120 s partition: time to converge after healing", healed, seeds: seeds, unit: "s")
+        printRow(
+            nodes: nodes, measure: "120 s partition: time until each half converges", samples: splitTime, seeds: seeds,
+            unit: "s")
+        printRow(
+            nodes: nodes, measure: "120 s partition: time to converge after healing", samples: healed, seeds: seeds,
+            unit: "s")
     }
 
     private static func impairments(_ nodes: Int, seeds: UInt64) {
@@ -89,9 +93,9 @@ struct MembershipSimulation {
             peak.add(Double(outcome.peakBytesPerSecond) / 1000)
             wrong += outcome.falseDeaths
         }
-        row(nodes, "\(kind): time until detected by all", all, seeds: seeds, unit: "s")
-        row(nodes, "\(kind): view changes", views, seeds: seeds, unit: "", decimals: 0)
-        row(nodes, "\(kind): peak sent per second", peak, seeds: seeds, unit: "KB")
+        printRow(nodes: nodes, measure: "\(kind): time until detected by all", samples: all, seeds: seeds, unit: "s")
+        printRow(nodes: nodes, measure: "\(kind): view changes", samples: views, seeds: seeds, unit: "", decimals: 0)
+        printRow(nodes: nodes, measure: "\(kind): peak sent per second", samples: peak, seeds: seeds, unit: "KB")
         if wrong > 0 { print("| \(nodes) | \(kind): healthy members evicted | \(wrong) | | \(seeds) |") }
     }
 
@@ -117,15 +121,16 @@ struct MembershipSimulation {
         print(
             "| \(nodes) | \(name): \(healthy) healthy and \(impaired) impaired evictions, up to \(views) views "
                 + "in \(seconds) s | | | \(seeds) |")
-        row(nodes, "\(name): mean sent per second", sent, seeds: seeds, unit: "KB")
-        row(nodes, "\(name): mean received per second", received, seeds: seeds, unit: "KB")
-        row(nodes, "\(name): peak sent per second", peak, seeds: seeds, unit: "KB")
+        printRow(nodes: nodes, measure: "\(name): mean sent per second", samples: sent, seeds: seeds, unit: "KB")
+        printRow(
+            nodes: nodes, measure: "\(name): mean received per second", samples: received, seeds: seeds, unit: "KB")
+        printRow(nodes: nodes, measure: "\(name): peak sent per second", samples: peak, seeds: seeds, unit: "KB")
     }
 
     private static func bootstrap(_ nodes: Int, seeds: UInt64) {
         var times = Samples()
         for seed in 1...seeds { times.add(JoinExperiment.bootstrap(nodeCount: nodes, seed: seed)) }
-        row(nodes, "bootstrap: time to converge", times, seeds: seeds, unit: "s")
+        printRow(nodes: nodes, measure: "bootstrap: time to converge", samples: times, seeds: seeds, unit: "s")
     }
 
     private static func faults(_ bounds: [UInt64]) async {

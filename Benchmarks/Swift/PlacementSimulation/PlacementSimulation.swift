@@ -30,13 +30,13 @@ struct PlacementSimulation {
         print("|---|---|---|---|---|---|---|---|---|")
         for (partitions, silos) in sizes {
             for weights in Weights.allCases {
-                row(partitions, silos, weights, slack: 0.25, rule: "caps, slack 0.25")
-                row(partitions, silos, weights, slack: 100, rule: "plain rendezvous")
+                printRow(partitions: partitions, silos: silos, weights: weights, slack: 0.25, rule: "caps, slack 0.25")
+                printRow(partitions: partitions, silos: silos, weights: weights, slack: 100, rule: "plain rendezvous")
             }
         }
     }
 
-    private static func row(_ partitions: Int32, _ silos: Int, _ weights: Weights, slack: Double, rule: String) {
+    private static func printRow(partitions: Int32, silos: Int, weights: Weights, slack: Double, rule: String) {
         var total = Churn()
         for seed in 1...(silos > 300 ? 2 : silos > 20 ? 5 : 100) {
             total.add(

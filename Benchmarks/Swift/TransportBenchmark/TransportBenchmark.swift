@@ -71,12 +71,12 @@ enum TransportBenchmark {
             let cpu = CPUTime.now(and: server)
             let latencies = try await caller.run(outstanding: outstanding, seconds: seconds)
             let spent = CPUTime.now(and: server) - cpu
-            report(name, outstanding, latencies, seconds: seconds, cpuSeconds: spent)
+            report(name, outstanding: outstanding, latencies: latencies, seconds: seconds, cpuSeconds: spent)
         }
     }
 
     private static func report(
-        _ name: String, _ outstanding: Int, _ latencies: [Float], seconds: Double, cpuSeconds: Double
+        _ name: String, outstanding: Int, latencies: [Float], seconds: Double, cpuSeconds: Double
     ) {
         let sorted = latencies.sorted()
         let rate = Double(sorted.count) / seconds

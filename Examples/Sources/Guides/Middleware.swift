@@ -34,5 +34,5 @@ let reviewGuests = Middleware.toolCall("review guests") { call, context in
 let translateSafely = Activity("translate-safely") { (text: String, context) in
     var kernel = context.kernel
     kernel.middleware = [redactCards]
-    return try await kernel.invoke("Mail", "Translate", ["input": .string(text)]).text
+    return try await kernel.invoke("Mail", "Translate", arguments: ["input": .string(text)]).text
 }

@@ -3,7 +3,7 @@
 import Orchestra
 
 let translate = Activity("translate") { (text: String, context) in
-    try await context.kernel.invoke("Mail", "Translate", ["input": .string(text), "language": "German"]).text
+    try await context.kernel.invoke("Mail", "Translate", arguments: ["input": .string(text), "language": "German"]).text
 }
 
 let translator = Agent("translator") { context in
@@ -11,7 +11,9 @@ let translator = Agent("translator") { context in
 }
 
 let explainOrder = Activity("explain-order") { (id: String, context) in
-    let total = KernelFunction("Total", "Returns an order's total in cents.", FunctionParameter("id")) { id in
+    let total = KernelFunction(
+        "Total", "Returns an order's total in cents.", parameter: FunctionParameter("id")
+    ) { id in
         try await orders.find(id)?.cents ?? 0
     }
     var kernel = context.kernel

@@ -25,7 +25,7 @@ extension AgentRunner {
     }
 
     func plan(
-        _ name: String, _ arguments: String, _ tools: [AgentTool], _ context: AgentContext
+        forTool name: String, arguments: String, tools: [AgentTool], context: AgentContext
     ) -> ModelReply.Plan {
         do throws(OrchestraError) {
             let tool = try tools.named(name)
@@ -73,7 +73,7 @@ extension AgentRunner {
                 let notifications = toolContext.notifications.take()
                 let citations = toolContext.citations.take()
                 return notifications.isEmpty && citations.isEmpty
-                    ? .text(text) : .annotated(text, notifications, citations)
+                    ? .text(text) : .annotated(text: text, notifications: notifications, citations: citations)
             }
             // A side effect must record its outcome, even if the conversation is cancelled.
             try context.cancellation.preventCancellation()

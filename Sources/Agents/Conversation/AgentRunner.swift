@@ -38,13 +38,14 @@ struct AgentRunner: Sendable {
                 return try MessageCoding.text(await dryRun.run(by: self, context))
             case .summary(let count, let point, let share, _, _):
                 let conversation = try await context.modelContext(count, reviewsInput: reviewsInput)
-                let requester = ModelRequester(self, limits.within(share), context)
+                let requester = ModelRequester(runner: self, limits: limits.within(share), context: context)
                 return try MessageCoding.text(await requester.summarize(conversation, before: point))
             case .plan(let name, let arguments):
                 let isPublic = tools.contains { $0.isPublic && $0.definition.name == name }
                 let plan =
                     isPublic
-                    ? plan(name, arguments, tools, context) : .init(problem: "There is no public tool \"\(name)\".")
+                    ? plan(forTool: name, arguments: arguments, tools: tools, context: context)
+                    : .init(problem: "There is no public tool \"\(name)\".")
                 return try MessageCoding.text(plan)
             }
         } catch let error as OrchestraError {
@@ -82,7 +83,7 @@ struct AgentRunner: Sendable {
         let request = ChatRequest(
             messages: [try await prompt(for: context.input, context).message, .user(context.input)], settings: settings,
             input: context.input)
-        let response = try await ModelRequester(self, limits, context).send(request, used: nil)
+        let response = try await ModelRequester(runner: self, limits: limits, context: context).send(request, used: nil)
         if response.finishReason == .length { throw ModelError.cutOff(response) }
         if let problem = problem(of: response.message.content) {
             throw ModelError(
@@ -112,7 +113,7 @@ struct AgentRunner: Sendable {
             return ModelResult(outcome: .needsInputReview)
         }
         let conversation = try await context.modelContext(task.count, task.entries, reviewsInput: reviewsInput)
-        let requester = ModelRequester(self, limits.within(task.limits), context)
+        let requester = ModelRequester(runner: self, limits: limits.within(task.limits), context: context)
         let tools = try await allTools(context)
         let messages = conversation.messages
         let prompt = try await prompt(for: conversation.input, context)
@@ -130,8 +131,14 @@ struct AgentRunner: Sendable {
             switch review.verdict {
             case .reject(let reason): .rejected(reason: reason)
             case .needsApproval(let approval): .needsApproval(approval)
-            case .respond(let text): .reply(reply(.assistant(text), nil, tools, requester, conversation))
-            case .proceed: try await send(review.subject.request, task.count, tools, requester, conversation)
+            case .respond(let text):
+                .reply(
+                    makeReply(
+                        .assistant(text), usage: nil, tools: tools, requester: requester, conversation: conversation))
+            case .proceed:
+                try await send(
+                    review.subject.request, entryIndex: task.count, tools: tools, requester: requester,
+                    conversation: conversation)
             }
         var result = ModelResult(outcome: outcome, decisions: review.decisions.isEmpty ? nil : review.decisions)
         if case .reply = outcome {
@@ -147,8 +154,8 @@ struct AgentRunner: Sendable {
 
     /// Sends the request, and asks for compaction if the conversation has become too long or cannot be sent.
     private func send(
-        _ request: ChatRequest, _ entryIndex: Int, _ tools: [AgentTool], _ requester: ModelRequester,
-        _ conversation: ModelContext
+        _ request: ChatRequest, entryIndex: Int, tools: [AgentTool], requester: ModelRequester,
+        conversation: ModelContext
     ) async throws -> ModelResult.Outcome {
         let response: ChatResponse
         do throws(ModelError) {
@@ -167,7 +174,10 @@ struct AgentRunner: Sendable {
             return .needsCompaction(point: point, usage: nil)
         }
         guard response.finishReason == .length else {
-            return .reply(reply(response.message, response.usage, tools, requester, conversation))
+            return .reply(
+                makeReply(
+                    response.message, usage: response.usage, tools: tools, requester: requester,
+                    conversation: conversation))
         }
         // Some servers end a response with `length` when the window is full, before the output limit is reached.
         guard requester.mayHaveFilledWindow(response, request), !conversation.wasJustCompacted,
@@ -178,13 +188,15 @@ struct AgentRunner: Sendable {
         return .needsCompaction(point: point, usage: response.usage)
     }
 
-    private func reply(
-        _ message: ChatMessage, _ usage: TokenUsage?, _ tools: [AgentTool], _ requester: ModelRequester,
-        _ conversation: ModelContext
+    private func makeReply(
+        _ message: ChatMessage, usage: TokenUsage?, tools: [AgentTool], requester: ModelRequester,
+        conversation: ModelContext
     ) -> ModelReply {
         var message = message
         message.citations = conversation.messages.flatMap(\.citations).mentioned(in: message.content)
-        var plans = message.toolCalls.map { plan($0.name, $0.arguments, tools, requester.context) }
+        var plans = message.toolCalls.map {
+            plan(forTool: $0.name, arguments: $0.arguments, tools: tools, context: requester.context)
+        }
         let share = requester.limits.share(for: plans.count { $0.calledAgent != nil }, after: conversation.used + usage)
         for index in plans.indices where plans[index].calledAgent != nil { plans[index].share = share }
         return ModelReply(

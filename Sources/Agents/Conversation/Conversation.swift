@@ -92,7 +92,8 @@ public struct Conversation: Workflow, InternalProperties {
     public func run(_ context: WorkflowContext) async throws -> String {
         if let text = try storedInput.map(context.resolve) ?? input {
             var turn = ConversationTurn(
-                self, IncomingMessage(id: context.id, text: text, attachments: attachments), context)
+                conversation: self, message: IncomingMessage(id: context.id, text: text, attachments: attachments),
+                context: context)
             return try await turn.answer().content
         }
         let incoming: IncomingMessage
@@ -105,7 +106,7 @@ public struct Conversation: Workflow, InternalProperties {
             try await context.continueAsNew(with: self)
         }
         var next = Conversation(with: agent)
-        var turn = ConversationTurn(self, incoming, context)
+        var turn = ConversationTurn(conversation: self, message: incoming, context: context)
         do {
             _ = try await turn.answer()
             next.successor = turn.conversation.activeAgent == agent ? nil : turn.conversation.activeAgent
@@ -118,7 +119,8 @@ public struct Conversation: Workflow, InternalProperties {
 
     /// Runs a task on a worker as one step, and decodes the reply.
     func execute<Reply: Decodable>(
-        _ task: ConversationTask, _: Reply.Type, of agent: String? = nil, step: String, _ context: WorkflowContext
+        _ task: ConversationTask, returning _: Reply.Type, of agent: String? = nil, step: String,
+        context: WorkflowContext
     ) async throws -> Reply {
         var task = task
         if case .review(var review) = task {
@@ -152,9 +154,10 @@ package struct ToolUse: Workflow {
     package func run(_ context: WorkflowContext) async throws -> String {
         let conversation = Conversation(with: agent)
         let plan = try await conversation.execute(
-            .plan(tool, arguments: arguments), ModelReply.Plan.self, step: "plan", context)
+            .plan(tool, arguments: arguments), returning: ModelReply.Plan.self, step: "plan", context: context)
         let call = ToolCall(id: "", name: tool, arguments: arguments)
-        var run = ToolCallRun(conversation, call, plan, name: ToolCallRun.stepName(of: tool), context)
+        var run = ToolCallRun(
+            conversation: conversation, call: call, plan: plan, name: ToolCallRun.stepName(of: tool), context: context)
         let text = try await run.result().text
         guard !text.hasPrefix("Error: ") else { throw OrchestraError(.agentFailed, String(text.dropFirst(7))) }
         return text

@@ -179,11 +179,18 @@ struct Summary: Codable, Sendable {
 
 /// The result of a tool task.
 enum ToolReply: Codable, Sendable, Hashable {
+    /// Journals store the values of `annotated` by position.
+    private enum AnnotatedCodingKeys: String, CodingKey {
+        case text = "_0"
+        case notifications = "_1"
+        case citations = "_2"
+    }
+
     /// The call's result, in the form of `MessageContent.toolResult`.
     case text(String)
     /// The result of a call without an effect record, with the notifications that the conversation must publish and
     /// the passages that the model may cite.
-    case annotated(String, [NotificationEvent], [Citation])
+    case annotated(text: String, notifications: [NotificationEvent], citations: [Citation])
     /// It is unknown whether the call took effect.
     ///
     /// - Parameter run: The run whose outcome is unknown, or `nil` if the run cannot be identified.

@@ -40,7 +40,7 @@ struct ConversationTurn {
     private var transcript: Transcript
     private var loop: ToolLoop?
 
-    init(_ conversation: Conversation, _ incoming: Conversation.IncomingMessage, _ context: WorkflowContext) {
+    init(conversation: Conversation, message incoming: Conversation.IncomingMessage, context: WorkflowContext) {
         self.conversation = conversation
         messageID = incoming.id
         self.context = context
@@ -122,7 +122,8 @@ struct ConversationTurn {
                 entries: round == 1 && isShort ? new : nil, digest: transcript.digest,
                 isInputReviewed: inputReview == .done ? true : nil, approvals: approvals.isEmpty ? nil : approvals,
                 origin: conversation.origin)
-            let result = try await conversation.execute(.model(task), ModelResult.self, step: "model \(round)", context)
+            let result = try await conversation.execute(
+                .model(task), returning: ModelResult.self, step: "model \(round)", context: context)
             transcript.decisions += result.decisions ?? []
             switch result.outcome {
             case .needsInputReview:
@@ -214,7 +215,7 @@ struct ConversationTurn {
         guard case .run(let actions) = directive else { return try await finish(entry) }
         let runs: [ToolOutcome]
         do {
-            runs = try await runToolCalls(actions, reply.plans, round)
+            runs = try await runToolCalls(actions, plans: reply.plans, round: round)
         } catch let interruption as StepInterrupted {
             // The model must know about these calls, because they may have had effects.
             let results = entry.message.toolCalls.map {
@@ -293,7 +294,8 @@ struct ConversationTurn {
         let task = ConversationTask.summary(
             count: transcript.count, point: point, limits: conversation.limits, digest: transcript.digest,
             origin: conversation.origin)
-        let summary = try await conversation.execute(task, Summary.self, step: "summary \(round)", context)
+        let summary = try await conversation.execute(
+            task, returning: Summary.self, step: "summary \(round)", context: context)
         usage = usage + summary.usage
         transcript.decisions += summary.decisions
         let entry = ConversationEntry(
@@ -306,7 +308,7 @@ struct ConversationTurn {
 
     /// Runs the tool calls concurrently. Every call gets a result, even if it fails.
     private func runToolCalls(
-        _ actions: [ToolLoop.Action], _ plans: [ModelReply.Plan], _ round: Int
+        _ actions: [ToolLoop.Action], plans: [ModelReply.Plan], round: Int
     ) async throws -> [ToolOutcome] {
         try await withThrowingTaskGroup(of: (Int, ToolOutcome).self) { [conversation, context] group in
             for (index, action) in actions.enumerated() {
@@ -320,7 +322,8 @@ struct ConversationTurn {
                     case .call(let call):
                         let tool = ToolCallRun.stepName(of: call.name)
                         let name = actions.count == 1 ? "\(tool) \(round)" : "\(tool) \(round).\(index + 1)"
-                        var run = ToolCallRun(conversation, call, plans[index], name: name, context)
+                        var run = ToolCallRun(
+                            conversation: conversation, call: call, plan: plans[index], name: name, context: context)
                         var message = ChatMessage(.tool, parts: try await run.result().parts, toolCallID: call.id)
                         message.citations = run.citations
                         let entry = ConversationEntry(message: message, usage: run.usage, effect: plans[index].effect)

@@ -33,7 +33,8 @@ struct MiddlewareReview {
         var step = "review of \(name)"
         subject = task.subject
         for requests in 0...MiddlewareReview.maximumApprovalRequests {
-            let result = try await conversation.execute(.review(task), ReviewResult.self, step: step, context)
+            let result = try await conversation.execute(
+                .review(task), returning: ReviewResult.self, step: step, context: context)
             decisions += result.outcome.decisions
             subject = result.outcome.subject
             if requests == 0 { history = result.history } else { approvedTask = result.task }

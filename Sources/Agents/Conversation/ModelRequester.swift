@@ -11,7 +11,7 @@ struct ModelRequester {
     let context: AgentContext
     let runner: AgentRunner
 
-    init(_ runner: AgentRunner, _ limits: AgentLimits, _ context: AgentContext) {
+    init(runner: AgentRunner, limits: AgentLimits, context: AgentContext) {
         self.runner = runner
         self.limits = limits
         self.context = context
@@ -79,7 +79,7 @@ struct ModelRequester {
             do throws(ModelError) {
                 if let model { try kernel.catalog?.check(model) }
                 try applyLimits(&request, &kernel, used: used)
-                let response = try await complete(request, kernel, entryIndex)
+                let response = try await complete(request, kernel: kernel, entryIndex: entryIndex)
                 guard !response.message.isBlank || response.finishReason == .length else {
                     throw ModelError(.badResponse, "The response has neither text nor a tool call.", isRetriable: true)
                 }
@@ -114,7 +114,7 @@ struct ModelRequester {
     }
 
     /// Sends the request to one model, and streams the response if a client has subscribed.
-    private func complete(_ request: ChatRequest, _ kernel: Kernel, _ entryIndex: Int?) async throws(ModelError)
+    private func complete(_ request: ChatRequest, kernel: Kernel, entryIndex: Int?) async throws(ModelError)
         -> ChatResponse
     {
         // Clients subscribe to the outermost conversation, because they do not know its members in advance.

@@ -171,9 +171,9 @@ public struct AgentContext: Sendable {
     /// - Returns: The function's output as text.
     /// - Throws: `KernelError` if the function does not exist or fails.
     public func invoke(
-        _ plugin: String, _ function: String, _ arguments: KernelArguments? = nil
+        _ plugin: String, _ function: String, arguments: KernelArguments? = nil
     ) async throws(KernelError) -> String {
-        try await kernel.invoke(plugin, function, arguments ?? KernelArguments(input: input)).text
+        try await kernel.invoke(plugin, function, arguments: arguments ?? KernelArguments(input: input)).text
     }
 
     /// The function calls and the model that have been recorded so far.

@@ -23,7 +23,8 @@ struct SubagentCall: Workflow {
 
     func run(_ context: WorkflowContext) async throws -> AgentAnswer {
         var turn = ConversationTurn(
-            conversation, .init(id: context.id, text: request.input, attachments: request.attachments), context)
+            conversation: conversation,
+            message: .init(id: context.id, text: request.input, attachments: request.attachments), context: context)
         var answer = AgentAnswer(agent: agent, text: "", citations: [], isFailure: false, workflowID: context.id)
         do {
             let message = try await turn.answer()

@@ -49,7 +49,8 @@ package struct DryRun: Codable, Sendable {
         var agent = first
         for handoffs in 0...DryRun.maximumHandoffs {
             let name = handoffs == 0 ? step : "\(step), handoff \(handoffs)"
-            var result = try await Conversation(with: agent).execute(.dryRun(task), Result.self, step: name, context)
+            var result = try await Conversation(with: agent).execute(
+                .dryRun(task), returning: Result.self, step: name, context: context)
             guard let target = result.handoffTarget.take() else { return result }
             // The changed instructions and model belong to the first agent.
             task.earlier = result
@@ -146,7 +147,7 @@ package struct DryRun: Codable, Sendable {
             if case .respond(let text) = outcome.verdict { return .assistant(text) }
             let start = ContinuousClock.now
             // A fallback would hide that the model under test has failed.
-            let response = try await ModelRequester(runner, runner.limits, context)
+            let response = try await ModelRequester(runner: runner, limits: runner.limits, context: context)
                 .send(outcome.subject.request, used: result.usage, triesFallbacks: false)
             result.milliseconds += start.duration(to: .now).wholeMilliseconds
             result.usage = result.usage + response.usage
@@ -171,7 +172,7 @@ package struct DryRun: Codable, Sendable {
         /// Returns a call with the result that the recording, or the agent itself, has for it.
         private mutating func resolve(_ call: ToolCall) async throws -> EvaluationCase.Call {
             func answered(_ text: String) -> EvaluationCase.Call { EvaluationCase.Call(call, result: text) }
-            let plan = runner.plan(call.name, call.arguments, tools, context)
+            let plan = runner.plan(forTool: call.name, arguments: call.arguments, tools: tools, context: context)
             if let problem = plan.problem { return answered("Error: \(problem)") }
             let requested = EvaluationCase.Call(call, effect: plan.effect)
             let matches = (result.original.toolCalls ?? []).filter { $0.matches(requested) && $0.result != nil }

@@ -12,7 +12,7 @@ public import OrchestraModels
 /// var kernel = Kernel(chatCompletion: ExtractiveSummaryModel())
 /// try kernel.add(KernelPlugin("Clock", functions: [now]))
 /// try kernel.addPlugins(inFolder: "Prompts")
-/// let summary = try await kernel.invoke("Text", "Summarize", ["input": "…"])
+/// let summary = try await kernel.invoke("Text", "Summarize", arguments: ["input": "…"])
 /// ```
 public struct Kernel: Sendable {
     /// The maximum nesting depth of function calls through the kernel.
@@ -132,11 +132,12 @@ public struct Kernel: Sendable {
     /// - Returns: The function's result.
     /// - Throws: ``KernelError`` if the function does not exist, an argument is invalid, or the call fails.
     public func invoke(
-        _ plugin: String, _ function: String, _ arguments: KernelArguments = KernelArguments(),
+        _ plugin: String, _ function: String, arguments: KernelArguments = KernelArguments(),
         settings: ExecutionSettings? = nil, receive: (@Sendable (String) async throws -> Void)? = nil
     ) async throws(KernelError) -> FunctionResult {
         try await invoke(
-            plugin, function, arguments, callID: "", options: PromptOptions(settings: settings, receive: receive))
+            plugin, function, arguments: arguments, callID: "",
+            options: PromptOptions(settings: settings, receive: receive))
     }
 
     /// Renders a prompt template and sends the prompt to the model.
@@ -166,7 +167,7 @@ public struct Kernel: Sendable {
     }
 
     func invoke(
-        _ plugin: String?, _ function: String, _ arguments: KernelArguments, callID: String,
+        _ plugin: String?, _ function: String, arguments: KernelArguments, callID: String,
         options: PromptOptions = PromptOptions()
     ) async throws(KernelError) -> FunctionResult {
         let found = try find(plugin, function)
@@ -179,7 +180,8 @@ public struct Kernel: Sendable {
         var nested = self
         nested.depth += 1
         do {
-            let result = try await nested.runReviewed(found.function, of: found.plugin.name, arguments, callID, options)
+            let result = try await nested.runReviewed(
+                found.function, of: found.plugin.name, arguments: arguments, callID: callID, options: options)
             // Record only top-level calls, because nested calls contribute to their caller's output.
             if depth == 0 {
                 recorder?.record(plugin: found.plugin.name, function: found.function.name, output: result.text)
@@ -192,21 +194,24 @@ public struct Kernel: Sendable {
 
     /// Runs a function between the middleware for tool calls and the middleware for tool results.
     private func runReviewed(
-        _ function: KernelFunction, of plugin: String, _ arguments: KernelArguments, _ callID: String,
-        _ options: PromptOptions
+        _ function: KernelFunction, of plugin: String, arguments: KernelArguments, callID: String,
+        options: PromptOptions
     ) async throws -> FunctionResult {
-        guard !middleware.isEmpty else { return try await run(function, of: plugin, arguments, options) }
+        guard !middleware.isEmpty else {
+            return try await run(function, of: plugin, arguments: arguments, options: options)
+        }
         let original = ToolCall(id: callID, name: "\(plugin)-\(function.name)", arguments: arguments.json.jsonText)
         let (subject, response) = try await apply(.toolCall, to: MiddlewareSubject(call: original))
         if let response { return FunctionResult(.string(response)) }
-        var result = try await run(function, of: plugin, Kernel.arguments(subject.call.arguments), options)
+        var result = try await run(
+            function, of: plugin, arguments: Kernel.arguments(subject.call.arguments), options: options)
         let reviewed = try await apply(.toolResult, to: .init(MessageContent(result.text), call: subject.call))
         if reviewed.subject.content.text != result.text { result.value = .string(reviewed.subject.content.text) }
         return result
     }
 
     private func run(
-        _ function: KernelFunction, of plugin: String, _ arguments: KernelArguments, _ options: PromptOptions
+        _ function: KernelFunction, of plugin: String, arguments: KernelArguments, options: PromptOptions
     ) async throws -> FunctionResult {
         try checkDeadline(before: "\(plugin).\(function.name)")
         switch function.implementation {

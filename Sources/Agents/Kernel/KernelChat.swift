@@ -140,7 +140,7 @@ extension Kernel {
         return try await traced("execute_tool \(tool)", ofKind: .internal) { span throws(KernelError) in
             span.attributes[AgentTelemetry.Name.operation] = "execute_tool"
             span.attributes[AgentTelemetry.Name.toolName] = tool
-            return try await invoke(plugin, function, arguments, callID: call.id).text
+            return try await invoke(plugin, function, arguments: arguments, callID: call.id).text
         }
     }
 

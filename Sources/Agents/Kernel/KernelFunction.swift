@@ -4,7 +4,9 @@ public import OrchestraModels
 /// A function that the kernel can call by name. It is either Swift code (a native function) or a prompt.
 ///
 /// ```swift
-/// let shout = KernelFunction("Shout", "Converts text to uppercase.", FunctionParameter("input")) { $0.uppercased() }
+/// let shout = KernelFunction("Shout", "Converts text to uppercase.", parameter: FunctionParameter("input")) {
+///     $0.uppercased()
+/// }
 /// kernel.add(try KernelPlugin("Text", functions: [shout]))
 /// ```
 public struct KernelFunction: Sendable {

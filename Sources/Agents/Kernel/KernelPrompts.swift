@@ -46,6 +46,6 @@ extension Kernel {
             merged[parameter.name] = value(positional)
         }
         for (name, argument) in call.named { merged[name] = value(argument) }
-        return try await invoke(found.plugin.name, found.function.name, merged, callID: "").text
+        return try await invoke(found.plugin.name, found.function.name, arguments: merged, callID: "").text
     }
 }

@@ -82,8 +82,8 @@ extension KernelFunction {
     /// Creates a native function with one typed parameter.
     ///
     /// ```swift
-    /// let shout = KernelFunction("Shout", "Converts text to uppercase.", FunctionParameter("input")) { text in
-    ///     text.uppercased()
+    /// let shout = KernelFunction("Shout", "Converts text to uppercase.", parameter: FunctionParameter("input")) {
+    ///     $0.uppercased()
     /// }
     /// ```
     ///
@@ -94,7 +94,7 @@ extension KernelFunction {
     ///   - body: The implementation. Its errors are reported as a retriable `functionFailed`. Throw a ``KernelError``
     ///     to choose another code or to prevent retries.
     public init<A: FunctionValue, Output: FunctionValue>(
-        _ name: String, _ description: String, _ parameter: FunctionParameter<A>,
+        _ name: String, _ description: String, parameter: FunctionParameter<A>,
         body: @escaping @Sendable (A) async throws -> Output
     ) {
         self.init(name, description, parameters: [parameter.described()]) { context in
@@ -104,7 +104,8 @@ extension KernelFunction {
 
     /// Creates a native function with two typed parameters. The body receives the arguments in the same order.
     public init<A: FunctionValue, B: FunctionValue, Output: FunctionValue>(
-        _ name: String, _ description: String, _ parameterA: FunctionParameter<A>, _ parameterB: FunctionParameter<B>,
+        _ name: String, _ description: String, first parameterA: FunctionParameter<A>,
+        second parameterB: FunctionParameter<B>,
         body: @escaping @Sendable (A, B) async throws -> Output
     ) {
         let parameters = [parameterA.described(), parameterB.described()]
@@ -116,8 +117,8 @@ extension KernelFunction {
     /// Creates a native function with three typed parameters. The body receives the arguments in the same order.
     public init<A: FunctionValue, B: FunctionValue, C: FunctionValue, Output: FunctionValue>(
         _ name: String, _ description: String,
-        _ parameterA: FunctionParameter<A>, _ parameterB: FunctionParameter<B>,
-        _ parameterC: FunctionParameter<C>,
+        first parameterA: FunctionParameter<A>, second parameterB: FunctionParameter<B>,
+        third parameterC: FunctionParameter<C>,
         body: @escaping @Sendable (A, B, C) async throws -> Output
     ) {
         let parameters = [parameterA.described(), parameterB.described(), parameterC.described()]
@@ -131,8 +132,8 @@ extension KernelFunction {
     /// Creates a native function with four typed parameters. The body receives the arguments in the same order.
     public init<A: FunctionValue, B: FunctionValue, C: FunctionValue, D: FunctionValue, Output: FunctionValue>(
         _ name: String, _ description: String,
-        _ parameterA: FunctionParameter<A>, _ parameterB: FunctionParameter<B>,
-        _ parameterC: FunctionParameter<C>, _ parameterD: FunctionParameter<D>,
+        first parameterA: FunctionParameter<A>, second parameterB: FunctionParameter<B>,
+        third parameterC: FunctionParameter<C>, fourth parameterD: FunctionParameter<D>,
         body: @escaping @Sendable (A, B, C, D) async throws -> Output
     ) {
         let parameters = [

@@ -120,8 +120,9 @@ package actor MCPServer {
     ) async throws -> JSONValue {
         do throws(OrchestraError) {
             return try await MCPServer.request(
-                "tools/call", [("name", .string(tool)), ("arguments", arguments)], name: tool, metadata: metadata,
-                timeout: time, session())
+                "tools/call", parameters: [("name", .string(tool)), ("arguments", arguments)], name: tool,
+                metadata: metadata,
+                timeout: time, session: session())
         } catch {
             guard [.invalidArgument, .badConfiguration].contains(error.code) else { throw error }
             throw ToolError(error.message)
@@ -139,13 +140,14 @@ package actor MCPServer {
         _ method: String, _ parameters: [JSONValue.Member]
     ) async throws(OrchestraError) -> JSONValue {
         let session = try await session()
-        return try await MCPServer.request(method, parameters, timeout: MCPServer.requestTimeout, session)
+        return try await MCPServer.request(
+            method, parameters: parameters, timeout: MCPServer.requestTimeout, session: session)
     }
 
     private static func request(
-        _ method: String, _ parameters: [JSONValue.Member], name: String? = nil, metadata: [JSONValue.Member] = [],
+        _ method: String, parameters: [JSONValue.Member], name: String? = nil, metadata: [JSONValue.Member] = [],
         timeout time: Duration,
-        _ session: Session
+        session: Session
     ) async throws(OrchestraError) -> JSONValue {
         var parameters = parameters
         var metadata = metadata
@@ -194,7 +196,8 @@ package actor MCPServer {
         if !usesEarlierRevision {
             let modern = Session(connection: connect(), isModern: true)
             do throws(OrchestraError) {
-                let found = try await MCPServer.request("server/discover", [], timeout: .seconds(5), modern)
+                let found = try await MCPServer.request(
+                    "server/discover", parameters: [], timeout: .seconds(5), session: modern)
                 if found["supportedVersions"]?.arrayValue?.contains(.string(MCPServer.revision)) == true {
                     return modern
                 }
@@ -208,10 +211,10 @@ package actor MCPServer {
         do {
             _ = try await MCPServer.request(
                 "initialize",
-                [
+                parameters: [
                     ("protocolVersion", .string(MCPServer.earlierRevision)), ("capabilities", [:]),
                     ("clientInfo", MCPServer.client),
-                ], timeout: MCPServer.requestTimeout, session)
+                ], timeout: MCPServer.requestTimeout, session: session)
             try await session.connection.notify("notifications/initialized", revision: MCPServer.earlierRevision)
         } catch {
             await session.connection.close()

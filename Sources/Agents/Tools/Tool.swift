@@ -336,7 +336,7 @@ public struct AgentTool: Sendable {
     ///   - name: The name of another agent of the application.
     ///   - description: A description that helps the model decide when to call the agent.
     public static func agent(_ name: String, description: String) -> AgentTool {
-        var tool = makeAgentTool(AgentInput.self, "ask", name, description)
+        var tool = makeAgentTool(arguments: AgentInput.self, verb: "ask", name: name, description: description)
         tool.calledAgent = name
         return tool
     }
@@ -349,7 +349,7 @@ public struct AgentTool: Sendable {
     ///   - name: The name of another agent of the application.
     ///   - description: A description that helps the model decide when to hand off.
     public static func handoff(to name: String, description: String) -> AgentTool {
-        var tool = makeAgentTool(Nothing.self, handoffVerb, name, description)
+        var tool = makeAgentTool(arguments: Nothing.self, verb: handoffVerb, name: name, description: description)
         tool.handoffTarget = name
         return tool
     }
@@ -357,7 +357,7 @@ public struct AgentTool: Sendable {
     static let handoffVerb = "transfer_to"
 
     private static func makeAgentTool<Arguments: Codable & Sendable>(
-        _: Arguments.Type, _ verb: String, _ name: String, _ description: String
+        arguments _: Arguments.Type, verb: String, name: String, description: String
     ) -> AgentTool {
         // Model providers do not allow dots in tool names.
         let definition = ToolDefinition(

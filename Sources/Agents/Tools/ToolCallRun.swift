@@ -31,8 +31,8 @@ struct ToolCallRun {
     private var isOnce: Bool
 
     init(
-        _ conversation: Conversation, _ call: ToolCall, _ plan: ModelReply.Plan, name: String,
-        _ context: WorkflowContext
+        conversation: Conversation, call: ToolCall, plan: ModelReply.Plan, name: String,
+        context: WorkflowContext
     ) {
         self.conversation = conversation
         self.plan = plan
@@ -175,7 +175,8 @@ struct ToolCallRun {
     /// unknown.
     private func run(step: String) async throws -> ToolReply {
         do {
-            return try await conversation.execute(.tool(task), ToolReply.self, of: plan.executor, step: step, context)
+            return try await conversation.execute(
+                .tool(task), returning: ToolReply.self, of: plan.executor, step: step, context: context)
         } catch let error as OrchestraError where isOnce && [.stepTimedOut, .agentFailed].contains(error.code) {
             return .unknown(run: nil)
         }

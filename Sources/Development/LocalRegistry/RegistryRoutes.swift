@@ -109,17 +109,17 @@ enum RegistryRoutes {
 
     static func addCompatibility(to router: Router<Context>, _ operations: RegistryOperations) {
         @Sendable func check(
-            _ request: Request, _ context: Context, _ choice: RegistryOperations.VersionChoice?
+            _ request: Request, context: Context, version choice: RegistryOperations.VersionChoice?
         ) async throws -> Response {
             let violations = try await operations.violations(
                 to: try await body(request), subject: try subject(context), version: choice)
             return try jsonResponse(CompatibilityResponse(isCompatible: violations.isEmpty, messages: violations))
         }
         router.post("/compatibility/subjects/:subject/versions") { request, context in
-            try await check(request, context, nil)
+            try await check(request, context: context, version: nil)
         }
         router.post("/compatibility/subjects/:subject/versions/:version") { request, context in
-            try await check(request, context, try version(context))
+            try await check(request, context: context, version: try version(context))
         }
     }
 }

@@ -18,12 +18,12 @@ extension RegistryStore {
     func texts(of references: [SchemaReference]) throws -> [String] {
         var seen: Set<SubjectVersion> = []
         var texts: [String] = []
-        try collect(references, &seen, &texts)
+        try collect(references, seen: &seen, texts: &texts)
         return texts
     }
 
     private func collect(
-        _ references: [SchemaReference], _ seen: inout Set<SubjectVersion>, _ texts: inout [String]
+        _ references: [SchemaReference], seen: inout Set<SubjectVersion>, texts: inout [String]
     ) throws {
         for reference in references {
             let location = SubjectVersion(subject: reference.subject, version: reference.version)
@@ -33,7 +33,7 @@ extension RegistryStore {
                     "The schema refers to more than \(Self.maximumReferences) other schemas.")
             }
             guard let found = try version(at: location) else { throw RegistryError.referenceNotFound(reference) }
-            try collect(found.schema.references, &seen, &texts)
+            try collect(found.schema.references, seen: &seen, texts: &texts)
             texts.append(found.schema.text)
         }
     }

@@ -65,9 +65,9 @@ public struct BatchOperation: Workflow {
     public func run(_ context: WorkflowContext) async throws -> Report {
         let sweeps = subject.sweeps(startingAt: context.now)
         var report = Report()
-        report.matched = try await perform(.count(sweeps), "count", context).report.matched
+        report.matched = try await perform(.count(sweeps), step: "count", context: context).report.matched
         for (index, sweep) in sweeps.enumerated() {
-            try await apply(sweep, named: "\(index + 1)", &report, context)
+            try await apply(sweep, named: "\(index + 1)", report: &report, context: context)
             if index == 0 { try await deleteLaterWorkflows(&report, context) }
         }
         try await finishDeletion(report, context)
@@ -75,7 +75,7 @@ public struct BatchOperation: Workflow {
         return report
     }
 
-    private func apply(_ sweep: Sweep, named name: String, _ report: inout Report, _ context: WorkflowContext)
+    private func apply(_ sweep: Sweep, named name: String, report: inout Report, context: WorkflowContext)
         async throws
     {
         var cursor: GrainSearch.Place? = nil
@@ -83,7 +83,8 @@ public struct BatchOperation: Workflow {
         repeat {
             try publish(report, context)
             page += 1
-            let outcome = try await perform(.apply(sweep, after: cursor), "page \(name).\(page)", context)
+            let outcome = try await perform(
+                .apply(sweep, after: cursor), step: "page \(name).\(page)", context: context)
             report.add(outcome.report)
             report.matched = max(report.matched, report.applied + report.skipped)
             cursor = outcome.next
@@ -95,7 +96,8 @@ public struct BatchOperation: Workflow {
         if case .workflows = subject { return }
         for round in 1...BatchOperation.maximumRepeats {
             let applied = report.applied
-            try await apply(subject.sweeps(startingAt: context.now)[0], named: "1.\(round)", &report, context)
+            try await apply(
+                subject.sweeps(startingAt: context.now)[0], named: "1.\(round)", report: &report, context: context)
             if report.applied == applied { return }
         }
     }
@@ -108,12 +110,13 @@ public struct BatchOperation: Workflow {
         switch subject {
         case .workflows: return
         case .user(let name):
-            _ = try await perform(.deleteOwnGrains(of: name), "delete the session and the memories", context)
+            _ = try await perform(
+                .deleteOwnGrains(of: name), step: "delete the session and the memories", context: context)
             data.set("user", .string(name))
             notification = NotificationEvent(
                 .userDeleted, title: "A user was deleted.", data: data, to: .readers(owner: nil))
         case .tenant:
-            _ = try await perform(.deleteKnowledge, "delete the knowledge collections", context)
+            _ = try await perform(.deleteKnowledge, step: "delete the knowledge collections", context: context)
             notification = NotificationEvent(
                 .tenantDeleted, title: "A tenant was deleted.", data: data, to: .readers(owner: nil))
         }
@@ -130,7 +133,7 @@ public struct BatchOperation: Workflow {
         context.setCustomStatus("\(report.applied + report.skipped) of \(report.matched)")
     }
 
-    private func perform(_ task: BatchTask, _ step: String, _ context: WorkflowContext) async throws
+    private func perform(_ task: BatchTask, step: String, context: WorkflowContext) async throws
         -> BatchTask.Outcome
     {
         try await context.executeActivity(BatchTask.activity, task, step: step, timeout: .days(1))

@@ -21,7 +21,7 @@ struct CollectionTables {
     private var terms: String { "\(schema).terms_\(id)" }
 
     /// Finds a collection's tables, or returns `nil` if they do not exist.
-    init?(_ collection: VectorCollection, _ schema: String, isLocked: Bool, _ connection: PostgresConnection) throws {
+    init?(collection: VectorCollection, schema: String, isLocked: Bool, connection: PostgresConnection) throws {
         let rows = try connection.run(
             "SELECT id FROM \(schema).collections WHERE tenant = $1 AND name = $2 \(isLocked ? "FOR UPDATE" : "")",
             collection.tenant ?? "", collection.name)
@@ -37,7 +37,10 @@ struct CollectionTables {
         let inserted = try connection.run(
             "INSERT INTO \(schema).collections (tenant, name) VALUES ($1, $2) ON CONFLICT DO NOTHING RETURNING id",
             collection.tenant ?? "", collection.name)
-        guard let tables = try CollectionTables(collection, schema, isLocked: true, connection) else {
+        guard
+            let tables = try CollectionTables(
+                collection: collection, schema: schema, isLocked: true, connection: connection)
+        else {
             throw OrchestraError(.unavailable, "The collection was deleted during the write.")
         }
         self = tables

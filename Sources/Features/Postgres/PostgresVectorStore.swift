@@ -97,7 +97,8 @@ public struct PostgresVectorStore: VectorStore {
     ) async throws -> Value? {
         try await pool.perform { connection in
             try connection.transaction {
-                try CollectionTables(collection, schema, isLocked: isChange, connection).map(operation)
+                try CollectionTables(collection: collection, schema: schema, isLocked: isChange, connection: connection)
+                    .map(operation)
             }
         }
     }

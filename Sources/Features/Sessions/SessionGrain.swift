@@ -119,7 +119,7 @@ struct SessionGrain: ErasableGrain, Codable, BuiltInGrain {
             return NoReply()
         }
         Command(Renew.self) { session, renew, turn in
-            try session.change(renew.id, &turn) {
+            try session.change(renew.id, turn: &turn) {
                 $0.subscriber = renew.subscriber
                 $0.grant = renew.grant
                 $0.disabledReason = nil
@@ -128,7 +128,7 @@ struct SessionGrain: ErasableGrain, Codable, BuiltInGrain {
         Command(Disable.self) { session, disable, turn in
             let current = session.subscriptions.first { $0.id == disable.id }
             if let current, disable.keyID == nil || disable.keyID == current.grant.keyID {
-                _ = try session.change(disable.id, &turn) { $0.disabledReason = disable.reason }
+                _ = try session.change(disable.id, turn: &turn) { $0.disabledReason = disable.reason }
             }
             return NoReply()
         }
@@ -243,7 +243,7 @@ struct SessionGrain: ErasableGrain, Codable, BuiltInGrain {
         return new
     }
 
-    private mutating func change(_ id: String, _ turn: inout Turn, _ body: (inout Subscription) -> Void) throws
+    private mutating func change(_ id: String, turn: inout Turn, body: (inout Subscription) -> Void) throws
         -> Subscription
     {
         let index = try index(of: id)

@@ -40,7 +40,7 @@ struct Discussion: Sendable {
     private var remaining: (tokens: Int?, micros: Int64?)
     private var signalChecks = 0
 
-    init(_ team: TeamDefinition, _ request: AgentRequest, prefix: String, _ context: WorkflowContext) {
+    init(team: TeamDefinition, request: AgentRequest, prefix: String, context: WorkflowContext) {
         self.team = team
         self.context = context
         self.prefix = prefix

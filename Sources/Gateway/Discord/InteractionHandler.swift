@@ -34,7 +34,9 @@ struct InteractionHandler: Sendable {
             switch interaction.kind {
             case .button(let id): reply = try await ApprovalButtons(bot).press(id, interaction)
             case .command(let name, let options):
-                reply = try await retryingOutages { try await SlashCommands.run(name, options, interaction, bot) }
+                reply = try await retryingOutages {
+                    try await SlashCommands.run(name, options: options, interaction: interaction, bot: bot)
+                }
             }
         } catch let error as OrchestraError where error.code != .badConfiguration {
             try Task.checkCancellation()

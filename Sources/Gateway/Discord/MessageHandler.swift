@@ -114,12 +114,13 @@ struct MessageHandler: Sendable {
                         .forbidden, "Your account has moved to another tenant, so the answer cannot be shown here.",
                         nextStep: "The agent has received your message. Check its effects before you repeat it.")
                 }
-                return try await ask(message, as: user, earlier?.binding ?? binding, earlier: earlier, draft)
+                return try await ask(
+                    message, as: user, binding: earlier?.binding ?? binding, earlier: earlier, draft: draft)
             } catch let error as OrchestraError where error.code == .conflict {
                 // The conversation has ended, for example because it was cancelled.
                 let new = try await bind(
                     message.answerChannel, for: user, isDirect: message.sender.server == nil, replacesCurrent: true)
-                return try await ask(message, as: user, new, earlier: nil, draft)
+                return try await ask(message, as: user, binding: new, earlier: nil, draft: draft)
             }
         } catch let error as OrchestraError where error.code != .badConfiguration {
             try Task.checkCancellation()
@@ -134,8 +135,8 @@ struct MessageHandler: Sendable {
     ///
     /// - Parameter earlier: The record of an earlier attempt. The message's id deduplicates only in that conversation.
     private func ask(
-        _ message: IncomingMessage, as user: GatewayUser, _ binding: ChannelState.Binding,
-        earlier: EventRecord.Delivery?, _ draft: Draft
+        _ message: IncomingMessage, as user: GatewayUser, binding: ChannelState.Binding,
+        earlier: EventRecord.Delivery?, draft: Draft
     ) async throws -> String {
         // After an earlier attempt, the sender may have linked or unlinked an account and no longer be the owner.
         let isShared = message.sender.server != nil || earlier != nil

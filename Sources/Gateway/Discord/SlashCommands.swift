@@ -7,14 +7,17 @@ import OrchestraWorkflows
 enum SlashCommands {
     private static let definitions: JSONValue = [
         command(
-            "start", "Start a workflow", option("workflow", "The workflow's name"),
+            "start", description: "Start a workflow", options: option("workflow", "The workflow's name"),
             option("input", "The input, as JSON or text", isRequired: false)),
-        command("status", "Show the status of a workflow", option("id", "The workflow's id")),
-        command("cancel", "Cancel a workflow", option("id", "The workflow's id")),
-        command("link", "Link this Discord account to your Orchestra user", option("code", "Your one-time link code")),
+        command("status", description: "Show the status of a workflow", options: option("id", "The workflow's id")),
+        command("cancel", description: "Cancel a workflow", options: option("id", "The workflow's id")),
         command(
-            "continue", "Continue one of your conversations in this direct message",
-            option("conversation", "The conversation's id. The default is your latest one.", isRequired: false)),
+            "link", description: "Link this Discord account to your Orchestra user",
+            options: option("code", "Your one-time link code")),
+        command(
+            "continue", description: "Continue one of your conversations in this direct message",
+            options: option("conversation", "The conversation's id. The default is your latest one.", isRequired: false)
+        ),
     ]
 
     /// Replaces the application's global commands.
@@ -25,7 +28,7 @@ enum SlashCommands {
     }
 
     /// Runs a command and returns the reply. It is idempotent.
-    static func run(_ name: String, _ options: [String: String], _ interaction: Interaction, _ bot: Bot) async throws
+    static func run(_ name: String, options: [String: String], interaction: Interaction, bot: Bot) async throws
         -> String
     {
         if name == "link" {
@@ -50,12 +53,12 @@ enum SlashCommands {
             let status = try await user.cancelWorkflow(options["id"] ?? "")
             return [.completed, .failed].contains(status)
                 ? "The workflow had already \(status.rawValue)." : "Cancelled the workflow."
-        case "continue": return try await resume(options["conversation"], as: user, interaction, bot)
+        case "continue": return try await resume(options["conversation"], as: user, interaction: interaction, bot: bot)
         default: throw OrchestraError(.notFound, "The command is unknown.")
         }
     }
 
-    private static func resume(_ id: String?, as user: GatewayUser, _ interaction: Interaction, _ bot: Bot) async throws
+    private static func resume(_ id: String?, as user: GatewayUser, interaction: Interaction, bot: Bot) async throws
         -> String
     {
         guard interaction.sender.server == nil else {
@@ -78,7 +81,7 @@ enum SlashCommands {
         return "Your messages here now continue the conversation \(found.id.asCode) with \(found.agent)."
     }
 
-    private static func command(_ name: String, _ description: String, _ options: JSONValue...) -> JSONValue {
+    private static func command(_ name: String, description: String, options: JSONValue...) -> JSONValue {
         ["type": 1, "name": .string(name), "description": .string(description), "options": .array(options)]
     }
 

@@ -94,7 +94,7 @@ final class FaultInjector: Sendable {
                         try await Task.sleep(for: .days(1))
                     }
                     try await crash(at: .beforeTool, "just before it runs")
-                    let result = try await self.call(tool, arguments, run)
+                    let result = try await self.call(tool, arguments: arguments, run: run)
                     try await crash(at: .afterTool, "just after it has run")
                     return result
                 }
@@ -111,11 +111,13 @@ final class FaultInjector: Sendable {
         if let result, !crashes(at: .afterTask, lost) { return result }
         var execution = original
         // The crashed run is known to be dead, so the new run need not wait for seconds to find that out.
-        execution.toolHook = ToolHook(pollInterval: .milliseconds(1)) { try await self.call($0, $1, $2) }
+        execution.toolHook = ToolHook(pollInterval: .milliseconds(1)) {
+            try await self.call($0, arguments: $1, run: $2)
+        }
         return try await execution.run(task).0
     }
 
-    private func call(_ tool: String, _ arguments: String, _ run: () async throws -> String) async throws -> String {
+    private func call(_ tool: String, arguments: String, run: () async throws -> String) async throws -> String {
         guard let recording = state.withLock({ $0.recordedTools }) else { return try await run() }
         let call = EvaluationCase.Call(ToolCall(id: "", name: tool, arguments: arguments))
         // An approver or a middleware may have changed the arguments that the transcript shows.

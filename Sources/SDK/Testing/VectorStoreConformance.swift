@@ -69,7 +69,7 @@ private struct Checker: Sendable {
     let store: any VectorStore
     var place: VectorCollection
 
-    private func expect<Value: Equatable>(_ actual: Value, _ expected: Value, _ rule: String) throws {
+    private func expect<Value: Equatable>(_ actual: Value, equals expected: Value, rule: String) throws {
         guard actual != expected else { return }
         throw VectorStoreConformance.Failure(description: "\(rule) Expected \(expected), but got \(actual).")
     }
@@ -100,10 +100,11 @@ private struct Checker: Sendable {
 
     func checkEmpty() async throws {
         try await expect(
-            search(.keywords("cat")) + search(.vector([1, 0, 0])), [], "An empty collection has no matches.")
-        try await expect(entries(), [], "An empty collection has no documents.")
-        try await expect(store.read("a", from: place), nil, "An unknown document is nil.")
-        try await expect(store.versions(of: ["a"], in: place), [:], "An unknown document has no version.")
+            search(.keywords("cat")) + search(.vector([1, 0, 0])), equals: [],
+            rule: "An empty collection has no matches.")
+        try await expect(entries(), equals: [], rule: "An empty collection has no documents.")
+        try await expect(store.read("a", from: place), equals: nil, rule: "An unknown document is nil.")
+        try await expect(store.versions(of: ["a"], in: place), equals: [:], rule: "An unknown document has no version.")
         try await store.delete(["a"], from: place)
         try await store.write([], to: place)
     }
@@ -115,24 +116,27 @@ private struct Checker: Sendable {
             chunks: [.init(title: text, text: text, line: 7, vector: [0, 0, 0])])
         try await store.write([written, document("empty")], to: place)
         written.chunks[0].vector = []
-        try await expect(store.read(text, from: place), written, "A document is read as it was written.")
-        try await expect(store.read("empty", from: place)?.chunks, [], "A document may have no chunks.")
-        try await expect(store.versions(of: [text, "other"], in: place), [text: text], "Versions are stored.")
-        let matches = try await search(.keywords("猫"), filter: [text: text])
-        try expect(matches.map(\.chunk), written.chunks, "A match has its chunk.")
-        try expect(matches.map(\.metadata), [written.metadata], "A match has its metadata.")
+        try await expect(store.read(text, from: place), equals: written, rule: "A document is read as it was written.")
+        try await expect(store.read("empty", from: place)?.chunks, equals: [], rule: "A document may have no chunks.")
         try await expect(
-            search(.vector([0, 0, 0])).allSatisfy(\.score.isFinite), true, "A zero vector has a finite score.")
+            store.versions(of: [text, "other"], in: place), equals: [text: text], rule: "Versions are stored.")
+        let matches = try await search(.keywords("猫"), filter: [text: text])
+        try expect(matches.map(\.chunk), equals: written.chunks, rule: "A match has its chunk.")
+        try expect(matches.map(\.metadata), equals: [written.metadata], rule: "A match has its metadata.")
+        try await expect(
+            search(.vector([0, 0, 0])).allSatisfy(\.score.isFinite), equals: true,
+            rule: "A zero vector has a finite score.")
     }
 
     func checkReplacement() async throws {
         try await store.write([document("a", "cat", "dog"), document("b", "bird")], to: place)
-        try await expect(search(.keywords("dog")).map(\.index), [1], "A match has its position.")
+        try await expect(search(.keywords("dog")).map(\.index), equals: [1], rule: "A match has its position.")
         for _ in 0..<2 { try await store.write([document("a", "fish")], to: place) }
-        try await expect(search(.keywords("cat dog fish")).map(\.chunk.text), ["fish"], "Old chunks are replaced.")
+        try await expect(
+            search(.keywords("cat dog fish")).map(\.chunk.text), equals: ["fish"], rule: "Old chunks are replaced.")
         for _ in 0..<2 { try await store.delete(["a"], from: place) }
         let matches = try await search(.vector([1, 0, 0])) + search(.keywords("fish"))
-        try expect(matches.map(\.documentID), ["b"], "A deleted document is not found.")
+        try expect(matches.map(\.documentID), equals: ["b"], rule: "A deleted document is not found.")
     }
 
     func checkVectorRanking() async throws {
@@ -141,10 +145,13 @@ private struct Checker: Sendable {
         ]
         try await store.write(vectors.map { document($0, "text", vector: $1) }, to: place)
         let matches = try await search(.vector([2, 0, 0]))
-        try expect(matches.map(\.documentID), ["same", "near", "far", "opposite"], "The most similar vector is first.")
         try expect(
-            matches.map { ($0.score * 20).rounded() / 20 }, [1, 0.8, 0, -1], "The score is the cosine similarity.")
-        try await expect(search(.vector([2, 0, 0]), limit: 1).count, 1, "The limit applies.")
+            matches.map(\.documentID), equals: ["same", "near", "far", "opposite"],
+            rule: "The most similar vector is first.")
+        try expect(
+            matches.map { ($0.score * 20).rounded() / 20 }, equals: [1, 0.8, 0, -1],
+            rule: "The score is the cosine similarity.")
+        try await expect(search(.vector([2, 0, 0]), limit: 1).count, equals: 1, rule: "The limit applies.")
     }
 
     func checkKeywordRanking() async throws {
@@ -161,10 +168,13 @@ private struct Checker: Sendable {
             score(matching: 2, frequency: 2, length: 3),
         ]
         let matches = try await search(.keywords("the cat, the dog and the cat"))
-        try expect(matches.map(\.documentID), ["b", "a"], "Only chunks with a term match, and rare terms count more.")
         try expect(
-            matches.map { ($0.score * 1e4).rounded() }, expected.map { ($0 * 1e4).rounded() }, "The score is BM25.")
-        try await expect(search(.keywords("the")), [], "A query without terms has no matches.")
+            matches.map(\.documentID), equals: ["b", "a"],
+            rule: "Only chunks with a term match, and rare terms count more.")
+        try expect(
+            matches.map { ($0.score * 1e4).rounded() }, equals: expected.map { ($0 * 1e4).rounded() },
+            rule: "The score is BM25.")
+        try await expect(search(.keywords("the")), equals: [], rule: "A query without terms has no matches.")
     }
 
     func checkFilters() async throws {
@@ -176,9 +186,11 @@ private struct Checker: Sendable {
             others + [document("wanted", "cat and many more words", vector: [0, 0, 1], metadata: wanted)], to: place)
         for criterion in [VectorQuery.Criterion.keywords("cat"), .vector([1, 0, 0])] {
             try await expect(
-                search(criterion, filter: wanted, limit: 1).map(\.documentID), ["wanted"], "The filter comes first.")
-            try await expect(search(criterion, filter: ["team": "web"]), [], "A filter needs equal values.")
-            try await expect(search(criterion, limit: 100).count, 100, "A search can return 100 matches.")
+                search(criterion, filter: wanted, limit: 1).map(\.documentID), equals: ["wanted"],
+                rule: "The filter comes first.")
+            try await expect(
+                search(criterion, filter: ["team": "web"]), equals: [], rule: "A filter needs equal values.")
+            try await expect(search(criterion, limit: 100).count, equals: 100, rule: "A search can return 100 matches.")
         }
     }
 
@@ -189,14 +201,16 @@ private struct Checker: Sendable {
             try await store.write([document("a", "dog")], to: other.place)
             try await store.deleteAll(in: other.place)
         }
-        try await expect(search(.keywords("cat dog")).map(\.chunk.text), ["cat"], "Other collections have no effect.")
+        try await expect(
+            search(.keywords("cat dog")).map(\.chunk.text), equals: ["cat"], rule: "Other collections have no effect.")
     }
 
     func checkListing() async throws {
         let documents = (1_000..<1_600).map { document("\($0)", "one", "two") }
         try await store.write(documents, to: place)
         let expected = documents.map { VectorListing.Entry(id: $0.id, version: "one", chunkCount: 2) }
-        try await expect(entries().sorted { $0.id < $1.id } == expected, true, "Each document is listed once.")
+        try await expect(
+            entries().sorted { $0.id < $1.id } == expected, equals: true, rule: "Each document is listed once.")
     }
 
     func checkChangedDimensions() async throws {
@@ -206,7 +220,7 @@ private struct Checker: Sendable {
             let vector = [Float](repeating: 1, count: dimensions)
             try await store.write([document("\(dimensions)", "cat", vector: vector)], to: checker.place)
             let matches = try await checker.search(dimensions == 0 ? .keywords("cat") : .vector(vector))
-            try expect(matches.map(\.documentID), ["\(dimensions)"], "A deleted collection starts empty.")
+            try expect(matches.map(\.documentID), equals: ["\(dimensions)"], rule: "A deleted collection starts empty.")
             try await store.deleteAll(in: checker.place)
         }
     }
@@ -220,8 +234,9 @@ private struct Checker: Sendable {
         }
         let matches = try await search(.keywords("cat"))
         let versions = try await store.versions(of: ["a", "b"], in: place)
-        try expect(matches.count, 4, "Each document has one set of chunks.")
+        try expect(matches.count, equals: 4, rule: "Each document has one set of chunks.")
         try expect(
-            matches.allSatisfy { $0.chunk.text == versions[$0.documentID] }, true, "A document is replaced atomically.")
+            matches.allSatisfy { $0.chunk.text == versions[$0.documentID] }, equals: true,
+            rule: "A document is replaced atomically.")
     }
 }

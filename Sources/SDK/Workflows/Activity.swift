@@ -127,7 +127,8 @@ extension WorkflowContext {
         retry: RetryPolicy = .default
     ) async throws -> Output {
         var request = StepRequest(
-            step, .activity, activity.name, input: try offload(Payload.json(input).text), timeout: timeout)
+            step, kind: .activity, target: activity.name, input: try offload(Payload.json(input).text), timeout: timeout
+        )
         request.retry = try retry.journaled()
         return try await value(StepCommand(request, sameAs: input))
     }
@@ -151,7 +152,7 @@ extension WorkflowContext {
         named agent: String, _ input: String, step: String, timeout: Duration = .seconds(300),
         retry: RetryPolicy = .default
     ) async throws -> String {
-        var request = StepRequest(step, .agent, agent, input: try offload(input), timeout: timeout)
+        var request = StepRequest(step, kind: .agent, target: agent, input: try offload(input), timeout: timeout)
         request.retry = try retry.journaled()
         return try await text(StepCommand(request))
     }
@@ -162,7 +163,8 @@ extension WorkflowContext {
         of agent: String, _ input: String, step: String, timeout: Duration, retry: RetryPolicy?
     ) async throws -> String {
         var command = StepCommand(
-            StepRequest(step, .agent, agent, input: try offload(input), timeout: timeout), isSame: { _ in true })
+            StepRequest(step, kind: .agent, target: agent, input: try offload(input), timeout: timeout),
+            isSame: { _ in true })
         command.request.retry = retry
         command.isSingleTask = true
         return try await text(command)

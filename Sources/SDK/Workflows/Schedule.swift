@@ -124,15 +124,15 @@ public struct Schedule: Workflow, InternalProperties {
             input: values.decodeIfPresent(JSONValue.self, forKey: .input),
             cron: values.decode(String.self, forKey: .cron),
             timeZone: values.decodeIfPresent(String.self, forKey: .timeZone),
-            overlap: Schedule.policy(Overlap.self, .overlap, values),
-            catchUp: Schedule.policy(CatchUp.self, .catchUp, values))
+            overlap: Schedule.decodePolicy(Overlap.self, forKey: .overlap, from: values),
+            catchUp: Schedule.decodePolicy(CatchUp.self, forKey: .catchUp, from: values))
         lastTime = try values.decodeIfPresent(Timestamp.self, forKey: .lastTime)
         lastWorkflow = try values.decodeIfPresent(String.self, forKey: .lastWorkflow)
     }
 
     /// Decodes a policy, and names the valid values if that fails.
-    private static func policy<Policy: Decodable & CaseIterable>(
-        _: Policy.Type, _ key: CodingKeys, _ values: KeyedDecodingContainer<CodingKeys>
+    private static func decodePolicy<Policy: Decodable & CaseIterable>(
+        _: Policy.Type, forKey key: CodingKeys, from values: KeyedDecodingContainer<CodingKeys>
     ) throws -> Policy? {
         do {
             return try values.decodeIfPresent(Policy.self, forKey: key)
@@ -194,7 +194,7 @@ public struct Schedule: Workflow, InternalProperties {
             return
         }
         context.setCustomStatus("waits for \(name) to end")
-        let request = StepRequest(step, .workflow, name, input: input.text, timeout: .days(3_650))
+        let request = StepRequest(step, kind: .workflow, target: name, input: input.text, timeout: .days(3_650))
         do {
             _ = try await context.run.step(
                 StepCommand(
@@ -223,7 +223,7 @@ public struct Schedule: Workflow, InternalProperties {
             "The schedule is paused because its API key was revoked or has expired. "
             + "Resume it to run it under your own identity."
         context.setCustomStatus("paused")
-        var request = StepRequest(step, .pause, input: reason)
+        var request = StepRequest(step, kind: .pause, input: reason)
         request.until = Timestamp.rfc3339Range.upperBound.millisecondsSinceEpoch
         _ = try await context.run.step(StepCommand(request, isSame: { _ in true }))
     }
@@ -250,7 +250,7 @@ extension WorkflowContext {
     package func isKeyActive(_ id: String? = nil, step: String) async throws -> Bool {
         try await value(
             StepCommand(
-                StepRequest(step, .query, IsKeyActive.name, timeout: .days(365)),
+                StepRequest(step, kind: .query, target: IsKeyActive.name, timeout: .days(365)),
                 act: { turn, number in
                     guard let id = id ?? turn.identity.keyID else { return "true" }
                     try turn.tell(
@@ -299,12 +299,12 @@ struct CronTimes: Sendable {
         }
         calendar.timeZone = zone
         self.calendar = calendar
-        minutes = try CronTimes.values(fields[0], 0...59)
-        hours = try CronTimes.values(fields[1], 0...23)
-        days = try CronTimes.values(fields[2], 1...31)
-        months = try CronTimes.values(fields[3], 1...12, CronTimes.monthNames)
+        minutes = try CronTimes.values(fields[0], in: 0...59)
+        hours = try CronTimes.values(fields[1], in: 0...23)
+        days = try CronTimes.values(fields[2], in: 1...31)
+        months = try CronTimes.values(fields[3], in: 1...12, names: CronTimes.monthNames)
         // 0 and 7 are both Sunday.
-        weekdays = Set(try CronTimes.values(fields[4], 0...7, CronTimes.weekdayNames).map { $0 % 7 })
+        weekdays = Set(try CronTimes.values(fields[4], in: 0...7, names: CronTimes.weekdayNames).map { $0 % 7 })
         anyDay = fields[2].hasPrefix("*")
         anyWeekday = fields[4].hasPrefix("*")
     }
@@ -332,7 +332,7 @@ struct CronTimes: Sendable {
     ///
     /// `names` holds alternative names for the values from 1 upward.
     private static func values(
-        _ field: String, _ range: ClosedRange<Int>, _ names: [String] = []
+        _ field: String, in range: ClosedRange<Int>, names: [String] = []
     ) throws(OrchestraError) -> Set<Int> {
         func number(_ text: Substring) -> Int? {
             Int(text) ?? names.firstIndex(of: text.lowercased()).map { $0 + 1 }

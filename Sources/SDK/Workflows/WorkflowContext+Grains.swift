@@ -23,8 +23,11 @@ extension WorkflowContext {
         _ grain: G.Type, key: String, _ command: C, step: String, timeout time: Duration = .seconds(300),
         acrossTenants: Bool = false
     ) async throws -> C.Reply {
-        let request = StepRequest(step, .command, "\(G.type)/\(key) \(C.name)", timeout: time)
-        return try await value(tell(command, C.name, G.type, key, acrossTenants, request, wantsReply: true))
+        let request = StepRequest(step, kind: .command, target: "\(G.type)/\(key) \(C.name)", timeout: time)
+        return try await value(
+            tell(
+                command, name: C.name, type: G.type, key: key, acrossTenants: acrossTenants, request: request,
+                wantsReply: true))
     }
 
     /// Sends a command to a grain without waiting for a reply. The command runs exactly once.
@@ -38,8 +41,11 @@ extension WorkflowContext {
     public func tell<G: Grain, C: GrainCommand>(
         _ grain: G.Type, key: String, _ command: C, step: String, acrossTenants: Bool = false
     ) async throws {
-        let request = StepRequest(step, .message, "\(G.type)/\(key) \(C.name)")
-        _ = try await run.step(tell(command, C.name, G.type, key, acrossTenants, request, wantsReply: false))
+        let request = StepRequest(step, kind: .message, target: "\(G.type)/\(key) \(C.name)")
+        _ = try await run.step(
+            tell(
+                command, name: C.name, type: G.type, key: key, acrossTenants: acrossTenants, request: request,
+                wantsReply: false))
     }
 
     /// Queries a grain's committed state.
@@ -57,8 +63,11 @@ extension WorkflowContext {
         _ grain: G.Type, key: String, _ query: Q, step: String, timeout time: Duration = .seconds(300),
         acrossTenants: Bool = false
     ) async throws -> Q.Reply {
-        let request = StepRequest(step, .query, "\(G.type)/\(key) \(Q.name)", timeout: time)
-        return try await value(tell(query, Q.name, G.type, key, acrossTenants, request, wantsReply: true))
+        let request = StepRequest(step, kind: .query, target: "\(G.type)/\(key) \(Q.name)", timeout: time)
+        return try await value(
+            tell(
+                query, name: Q.name, type: G.type, key: key, acrossTenants: acrossTenants, request: request,
+                wantsReply: true))
     }
 
     /// Publishes an event to a stream.
@@ -74,7 +83,8 @@ extension WorkflowContext {
     ) async throws {
         var writer = AvroWriter()
         event.write(to: &writer)
-        let request = StepRequest(step, .event, "\(stream.topic)/\(key)", input: StepRequest.digest(of: writer.bytes))
+        let request = StepRequest(
+            step, kind: .event, target: "\(stream.topic)/\(key)", input: StepRequest.digest(of: writer.bytes))
         _ = try await run.step(
             StepCommand(
                 // A new schema version encodes the same event differently, so only forks and resets compare it.
@@ -97,7 +107,7 @@ extension WorkflowContext {
     public func publish<Value>(_ value: Value, to topic: ExternalTopic<Value>, key: String, step: String) async throws {
         let name = topic.name
         let bytes = try topic.encode(value)
-        let request = StepRequest(step, .event, "\(name)/\(key)", input: StepRequest.digest(of: bytes))
+        let request = StepRequest(step, kind: .event, target: "\(name)/\(key)", input: StepRequest.digest(of: bytes))
         _ = try await run.step(
             StepCommand(
                 request, isSame: { _ in true },
@@ -108,8 +118,8 @@ extension WorkflowContext {
     }
 
     private func tell(
-        _ message: some Codable & Sendable, _ name: String, _ type: GrainType, _ key: String, _ acrossTenants: Bool,
-        _ request: StepRequest,
+        _ message: some Codable & Sendable, name: String, type: GrainType, key: String, acrossTenants: Bool,
+        request: StepRequest,
         wantsReply: Bool
     ) throws -> StepCommand {
         let payload = try CanonicalJSON.encode(message)

@@ -111,7 +111,7 @@ public struct WorkflowContext: Sendable {
         }
         let list = DurableList<JSONDocument>.written
         let command = StepCommand(
-            StepRequest(step, .entries, input: StepRequest.digest(of: encoded.joined())), isSame: { _ in true },
+            StepRequest(step, kind: .entries, input: StepRequest.digest(of: encoded.joined())), isSame: { _ in true },
             act: { turn, _ in
                 let present = turn.count(of: list)
                 var count = count
@@ -146,7 +146,7 @@ public struct WorkflowContext: Sendable {
     /// - Throws: `CancellationError` if the workflow is cancelled.
     public func sleep(for time: Duration, step: String) async throws {
         _ = try await run.step(
-            StepCommand(StepRequest(step, .timer, timeout: max(time, .zero)), isSame: { _ in true }))
+            StepCommand(StepRequest(step, kind: .timer, timeout: max(time, .zero)), isSame: { _ in true }))
     }
 
     /// Waits durably until an instant. If the instant has passed, the step completes without a delay.
@@ -156,7 +156,7 @@ public struct WorkflowContext: Sendable {
     ///   - step: The step's name.
     /// - Throws: `CancellationError` if the workflow is cancelled.
     public func sleep(until instant: Timestamp, step: String) async throws {
-        var request = StepRequest(step, .timer)
+        var request = StepRequest(step, kind: .timer)
         request.until = instant.millisecondsSinceEpoch
         _ = try await run.step(StepCommand(request, isSame: { _ in true }))
     }
@@ -178,7 +178,7 @@ public struct WorkflowContext: Sendable {
         _ name: String, as type: Value.Type = String.self, timeout time: Duration = .seconds(365 * 86_400),
         step: String? = nil
     ) async throws -> Value {
-        try await value(StepCommand(StepRequest(step ?? name, .signal, name, timeout: time)))
+        try await value(StepCommand(StepRequest(step ?? name, kind: .signal, target: name, timeout: time)))
     }
 
     /// Returns the value of a signal that has already arrived, without waiting for one.
@@ -196,7 +196,7 @@ public struct WorkflowContext: Sendable {
     public func pollSignal<Value: Codable & Sendable>(
         _ name: String, as type: Value.Type = String.self, step: String
     ) async throws -> Value? {
-        guard try await value(StepCommand(StepRequest(step, .signalCheck, name))) else { return nil }
+        guard try await value(StepCommand(StepRequest(step, kind: .signalCheck, target: name))) else { return nil }
         do {
             return try await waitForSignal(name, as: type, timeout: .zero, step: "\(step) (received)")
         } catch let error as OrchestraError where error.code == .stepTimedOut {
@@ -207,7 +207,7 @@ public struct WorkflowContext: Sendable {
 
     /// Waits for a signal, and runs all later steps under the identity of its sender.
     package func message<Value: Codable & Sendable>(_ name: String, as _: Value.Type) async throws -> Value {
-        var request = StepRequest(name, .signal, name, timeout: .days(365))
+        var request = StepRequest(name, kind: .signal, target: name, timeout: .days(365))
         request.adoptsCaller = true
         return try await value(StepCommand(request))
     }
@@ -227,7 +227,7 @@ public struct WorkflowContext: Sendable {
         _ child: Child, step: String, timeout time: Duration = .seconds(365 * 86_400)
     ) async throws -> Child.Output {
         let input = try offload(Payload(child))
-        let request = StepRequest(step, .workflow, Child.name, input: input.text, timeout: time)
+        let request = StepRequest(step, kind: .workflow, target: Child.name, input: input.text, timeout: time)
         return try await value(
             StepCommand(request, sameAs: child) { turn, number in
                 try turn.startChild(Child.name, input, step: number)
@@ -240,7 +240,7 @@ public struct WorkflowContext: Sendable {
         _ child: Child, step: String, announcing entry: @escaping @Sendable (_ id: String) -> Entry?
     ) async throws -> Child.Output {
         let input = try offload(Payload(child))
-        let request = StepRequest(step, .workflow, Child.name, input: input.text, timeout: .days(365))
+        let request = StepRequest(step, kind: .workflow, target: Child.name, input: input.text, timeout: .days(365))
         return try await value(
             StepCommand(request, sameAs: child) { turn, number in
                 try turn.startChild(Child.name, input, step: number)
@@ -303,7 +303,7 @@ public struct WorkflowContext: Sendable {
     ) -> StepCommand {
         let target = id.map { "\(workflow)/\($0)" } ?? workflow
         return StepCommand(
-            StepRequest(step, .start, target, input: input.text, timeout: .days(365)),
+            StepRequest(step, kind: .start, target: target, input: input.text, timeout: .days(365)),
             act: { turn, number in
                 let key = try id.map { try turn.resolve($0, acrossTenants: acrossTenants) }
                 let child = try GrainID(
@@ -335,7 +335,7 @@ public struct WorkflowContext: Sendable {
                 .invalidArgument, "The workflow of an agent cannot continue as new.",
                 nextStep: "Run the long part in a child workflow.")
         }
-        var request = StepRequest("\u{0}continueAsNew", .continueAsNew)
+        var request = StepRequest("\u{0}continueAsNew", kind: .continueAsNew)
         request.input = try offload(Payload.json(workflow).text)
         _ = try await run.step(StepCommand(request))
         throw RunEvicted()

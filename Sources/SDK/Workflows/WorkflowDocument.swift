@@ -20,7 +20,7 @@ struct WorkflowDocument {
     private var outputs: Set<String> = []
 
     /// Creates a document from a workflow's state and its encoded journal.
-    init(_ snapshot: WorkflowSnapshot, _ state: WorkflowState, _ elements: [Bytes]) {
+    init(snapshot: WorkflowSnapshot, state: WorkflowState, journal elements: [Bytes]) {
         self.snapshot = snapshot
         requester = state.requester
         pastDecisions = state.pastDecisions(in: elements)

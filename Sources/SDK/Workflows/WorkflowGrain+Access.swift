@@ -85,7 +85,7 @@ extension WorkflowGrain {
     }
 
     /// Logs a decision, reset or fork. A turn that is retried logs it again.
-    func audit(_ action: String, by caller: Caller, _ details: [String: String], _ turn: Turn) {
+    func audit(_ action: String, by caller: Caller, details: [String: String], turn: Turn) {
         turn.workflows.logger.audit(action, by: caller, workflow: turn.key, details.mapValues { "\($0)" })
     }
 }

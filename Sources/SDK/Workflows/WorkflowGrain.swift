@@ -66,7 +66,7 @@ public struct WorkflowGrain: Grain {
         Reminder(idleReminder) { grain, turn in try grain.expireIfIdle(&turn) }
         Command(DeleteWorkflow.self) { grain, _, turn in
             try grain.authorize(turn.identity, to: .manage, turn.key)
-            grain.audit("delete", by: turn.identity, [:], turn)
+            grain.audit("delete", by: turn.identity, details: [:], turn: turn)
             try grain.delete(&turn)
             return NoReply()
         }
@@ -148,7 +148,8 @@ public struct WorkflowGrain: Grain {
         }
         QueryHandler(GetDocument.self, reading: .journal) { grain, query, context in
             let snapshot = try grain.snapshot(context, untilFinished: query.untilFinished)
-            return JSONDocument(WorkflowDocument(snapshot, grain.storedState, context.elements).json)
+            return JSONDocument(
+                WorkflowDocument(snapshot: snapshot, state: grain.storedState, journal: context.elements).json)
         }
         QueryHandler(GetEvents.self, reading: .journal) { grain, query, context in
             let snapshot = try grain.snapshot(context, untilFinished: false)
@@ -413,7 +414,7 @@ public struct WorkflowGrain: Grain {
             }
         }
         try await create(event, command: start, &turn)
-        if let origin = start.origin { audit("fork", by: caller, ["original": origin], turn) }
+        if let origin = start.origin { audit("fork", by: caller, details: ["original": origin], turn: turn) }
         return turn.key
     }
 
@@ -445,7 +446,7 @@ public struct WorkflowGrain: Grain {
     private mutating func grainDidReply(_ answer: CommandReply, _ turn: inout Turn) async throws {
         guard let number = answer.requestID.split(separator: "#").last.flatMap({ Int($0) }) else { return }
         let result = answer.outcome.map { Payload(text: String(decoding: $0, as: UTF8.self), isJSON: true) }
-        try await completeStep(number, ofKind: [.command, .query, .start], result, &turn)
+        try await completeStep(number, ofKind: [.command, .query, .start], result: result, turn: &turn)
     }
 
 }

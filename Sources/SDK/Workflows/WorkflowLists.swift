@@ -129,7 +129,8 @@ extension OrchestraClient {
             }
             wanted.owners = [listedOwner]
         }
-        let (workflows, next, isIncomplete) = try await search(wanted, WorkflowSnapshot.self, after, timeout)
+        let (workflows, next, isIncomplete) = try await search(
+            wanted, as: WorkflowSnapshot.self, after: after, timeout: timeout)
         return WorkflowList(workflows: workflows, next: next, isIncomplete: isIncomplete)
     }
 
@@ -179,7 +180,7 @@ extension OrchestraClient {
         repeat {
             do throws(OrchestraError) {
                 let (questions, next, isIncomplete) = try await search(
-                    wanted, [ApprovalRequest].self, found.next, end - clock.now())
+                    wanted, as: [ApprovalRequest].self, after: found.next, timeout: end - clock.now())
                 found.requests += questions.flatMap(\.self).filter { groups?.contains($0.approvers) ?? true }
                 found.next = next
                 found.isIncomplete = found.isIncomplete || isIncomplete
@@ -200,7 +201,7 @@ extension OrchestraClient {
     }
 
     func search<Element: Decodable>(
-        _ wanted: GrainSearch, _: Element.Type, _ after: String?, _ timeout: Duration
+        _ wanted: GrainSearch, as _: Element.Type, after: String?, timeout: Duration
     ) async throws(OrchestraError) -> (elements: [Element], next: String?, isIncomplete: Bool) {
         var wanted = wanted
         wanted.tenant = tenant

@@ -62,7 +62,7 @@ package final class Backup {
         to path: String, from storage: ClusterStorage, manifest: () async throws -> ClusterManifest,
         silos: (any GrainCallHandler)?, progress: @escaping (_ bytes: Int) -> Void
     ) async throws -> BackupSummary {
-        let backup = try Backup(path, storage, silos, progress)
+        let backup = try Backup(path: path, storage: storage, silos: silos, progress: progress)
         let result: Result<BackupSummary, any Error>
         do { result = .success(try await backup.run(manifest)) } catch { result = .failure(error) }
         await backup.consumer.close()
@@ -72,7 +72,7 @@ package final class Backup {
     }
 
     private init(
-        _ path: String, _ storage: ClusterStorage, _ silos: (any GrainCallHandler)?, _ progress: @escaping (Int) -> Void
+        path: String, storage: ClusterStorage, silos: (any GrainCallHandler)?, progress: @escaping (Int) -> Void
     ) throws {
         self.storage = storage
         self.silos = silos
@@ -103,7 +103,8 @@ package final class Backup {
         summary.partitionCount = layout.partitionCount
         summary.topics = (layout.inputs + taskTopics + [Topics.deadLetters]).sorted()
         let (cut, completed) = try await copyChangelog(partitionCount: layout.partitionCount, taskTopics: taskTopics)
-        var starts = try await offsets(.start, Array(cut.keys), admin).merging(completed, uniquingKeysWith: max)
+        var starts = try await offsets(at: .start, of: Array(cut.keys), admin: admin).merging(
+            completed, uniquingKeysWith: max)
         for (partition, value) in progressRecords {
             for (topic, next) in try await storage.codec.decode(PartitionProgress.self, from: value).nextOffsets {
                 let place = TopicPartition(topic: topic, partition: partition)
@@ -136,7 +137,7 @@ package final class Backup {
         let tombstoneRetention = try Topics.tombstoneRetention(in: settings)
         var lastError: (any Error)?
         for _ in 0..<Backup.attempts {
-            try await copyChangelog(to: offsets(.end, changelog, stableAdmin))
+            try await copyChangelog(to: offsets(at: .end, of: changelog, admin: stableAdmin))
             // A worker commits an offset after Kafka has its task's result, so this must precede the cut.
             let completed = try await committedOffsets(of: taskTopics)
             let counts = try await admin.partitionCounts(of: summary.topics, timeout: ClusterStorage.timeout)
@@ -163,7 +164,7 @@ package final class Backup {
                     "Copying the changelog took so long that deletions may have been compacted away.",
                     nextStep: "Raise \(Topics.tombstoneRetentionName) of the topic \(Topics.state).")
             }
-            let isUnchanged = try await offsets(.end, changelog, admin) == cut.changelog
+            let isUnchanged = try await offsets(at: .end, of: changelog, admin: admin) == cut.changelog
             if isUnchanged || ContinuousClock.now - cutAt < lag / 2 { return (cut.others, completed) }
         }
         if let lastError { throw lastError }
@@ -182,7 +183,7 @@ package final class Backup {
             guard let ends = try await decidedEnds(of: changelog, until: deadline),
                 let otherEnds = try await decidedEnds(of: others, until: deadline)
             else { return nil }
-            if try await offsets(.end, changelog, admin) == ends { return (ends, otherEnds) }
+            if try await offsets(at: .end, of: changelog, admin: admin) == ends { return (ends, otherEnds) }
         }
         return nil
     }
@@ -191,9 +192,11 @@ package final class Backup {
     private func decidedEnds(of partitions: [TopicPartition], until deadline: ContinuousClock.Instant) async throws
         -> Offsets?
     {
-        let ends = try await offsets(.end, partitions, admin)
+        let ends = try await offsets(at: .end, of: partitions, admin: admin)
         while ContinuousClock.now < deadline {
-            if try await offsets(.end, partitions, stableAdmin).allSatisfy({ $1 >= ends[$0] ?? 0 }) { return ends }
+            if try await offsets(at: .end, of: partitions, admin: stableAdmin).allSatisfy({ $1 >= ends[$0] ?? 0 }) {
+                return ends
+            }
             // An offset request does not wait for open transactions to end, so the backup polls.
             try await Task.sleep(for: .milliseconds(5))
         }
@@ -206,7 +209,7 @@ package final class Backup {
         _ = try? await silos?.handle(message.request(timeLeft: .seconds(1)))
     }
 
-    private func offsets(_ boundary: Admin.Boundary, _ partitions: [TopicPartition], _ admin: Admin) async throws
+    private func offsets(at boundary: Admin.Boundary, of partitions: [TopicPartition], admin: Admin) async throws
         -> Offsets
     {
         let offsets = try await admin.offsets(at: boundary, of: partitions, timeout: ClusterStorage.timeout)

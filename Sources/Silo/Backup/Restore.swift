@@ -64,7 +64,8 @@ package final class Restore {
     ) async throws {
         let restore = try Restore(storage, layout)
         do {
-            try await restore.run(BackupReader(path: path), summary, layout, progress)
+            try await restore.run(
+                reader: BackupReader(path: path), summary: summary, layout: layout, progress: progress)
         } catch {
             await restore.producer.close(timeout: .zero)
             throw error
@@ -78,7 +79,7 @@ package final class Restore {
         producer = try Producer(storage.kafka, logger: storage.logger)
     }
 
-    private func run(_ reader: BackupReader, _ summary: BackupSummary, _ layout: Layout, _ progress: (Int, Int) -> Void)
+    private func run(reader: BackupReader, summary: BackupSummary, layout: Layout, progress: (Int, Int) -> Void)
         async throws
     {
         let topics = Topics.specifications(
@@ -214,14 +215,17 @@ package final class Restore {
                 page.grains = grains
                 let place = pageCounts[partition]?[ids] ?? 0
                 pageCounts[partition, default: [:]][ids] = place + 1
-                records.append(changelogRecord(.replies(place: place, ids), try storage.codec.encode(page), partition))
+                records.append(
+                    changelogRecord(
+                        key: .replies(place: place, ids), value: try storage.codec.encode(page), partition: partition))
             }
         }
         let value = try storage.codec.encode(progress)
-        return records + (0..<partitioner.partitionCount).map { changelogRecord(.progress, value, $0) }
+        return records
+            + (0..<partitioner.partitionCount).map { changelogRecord(key: .progress, value: value, partition: $0) }
     }
 
-    private func changelogRecord(_ key: ChangelogKey, _ value: Bytes, _ partition: Int32) -> ProducerRecord {
+    private func changelogRecord(key: ChangelogKey, value: Bytes, partition: Int32) -> ProducerRecord {
         ProducerRecord(topic: Topics.state, partition: partition, key: key.bytes, value: value)
     }
 

@@ -11,7 +11,7 @@ package struct DirectoryBlobStore: BlobStore {
     package var description: String { root.path }
 
     package func write(_ bytes: [UInt8], to key: ObjectKey) async throws(OrchestraError) {
-        try await perform("write", key) { file in
+        try await perform("write", key: key) { file in
             let directory = file.deletingLastPathComponent()
             try FileManager.default.createDirectory(
                 at: directory, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
@@ -24,17 +24,17 @@ package struct DirectoryBlobStore: BlobStore {
     }
 
     package func read(_ key: ObjectKey) async throws(OrchestraError) -> [UInt8]? {
-        try await perform("read", key) { file in
+        try await perform("read", key: key) { file in
             do { return Array(try Data(contentsOf: file)) } catch CocoaError.fileReadNoSuchFile { return nil }
         }
     }
 
     package func contains(_ key: ObjectKey) async throws(OrchestraError) -> Bool {
-        try await perform("find", key) { FileManager.default.fileExists(atPath: $0.path) }
+        try await perform("find", key: key) { FileManager.default.fileExists(atPath: $0.path) }
     }
 
     package func delete(_ key: ObjectKey) async throws(OrchestraError) {
-        try await perform("delete", key) { file in
+        try await perform("delete", key: key) { file in
             // `FileManager` would also remove a directory, with all blobs of a tenant.
             let path = file.path
             guard unlink(path) == 0 || errno == ENOENT else {
@@ -45,7 +45,7 @@ package struct DirectoryBlobStore: BlobStore {
 
     /// Runs a blocking file operation outside Swift's cooperative threads.
     private func perform<Value: Sendable>(
-        _ verb: String, _ key: ObjectKey, _ body: @escaping @Sendable (URL) throws -> Value
+        _ verb: String, key: ObjectKey, body: @escaping @Sendable (URL) throws -> Value
     ) async throws(OrchestraError) -> Value {
         let file = root.appending(path: key.path)
         do {

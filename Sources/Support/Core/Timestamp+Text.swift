@@ -10,7 +10,7 @@ extension Timestamp {
             let minute = Int64(parts.5), let second = Int64(parts.6), (1...12).contains(month), hour < 24, minute < 60,
             second <= 60
         else { return nil }
-        let days = Timestamp.days(year, month, day)
+        let days = Timestamp.days(year: year, month: month, day: day)
         // Reject days that the month does not have, which would otherwise roll over into the next month.
         guard Timestamp.civil(daysSinceEpoch: days) == (year, month, day) else { return nil }
         let fraction = Int64((String(parts.7 ?? "") + "000").prefix(3)) ?? 0
@@ -41,7 +41,7 @@ extension Timestamp {
             let minute = time[1], let second = time[2], (1...31).contains(day), (1970...9999).contains(year),
             (0...23).contains(hour), (0...59).contains(minute), (0...60).contains(second)
         else { return nil }
-        let days = Timestamp.days(year, Int64(month) + 1, day)
+        let days = Timestamp.days(year: year, month: Int64(month) + 1, day: day)
         self.init(millisecondsSinceEpoch: (((days * 24 + hour) * 60 + minute) * 60 + second) * 1_000)
     }
 
@@ -53,7 +53,7 @@ extension Timestamp {
         let (minutes, milliseconds) = rest.quotientAndRemainder(dividingBy: 60_000)
         var text: [UInt8] = []
         text.reserveCapacity(32)
-        func write(_ number: Int64, _ width: Int, _ separator: Unicode.Scalar) {
+        func write(_ number: Int64, width: Int, separator: Unicode.Scalar) {
             let start = text.count
             var rest = number.magnitude
             while rest > 0 || text.count < start + width {
@@ -63,18 +63,18 @@ extension Timestamp {
             text.append(UInt8(ascii: separator))
         }
         if year < 0 { text.append(UInt8(ascii: "-")) }
-        write(year, 4, "-")
-        write(month, 2, "-")
-        write(day, 2, "T")
-        write(hours, 2, ":")
-        write(minutes, 2, ":")
-        write(milliseconds / 1000, 2, ".")
-        write(milliseconds % 1000, 3, "Z")
+        write(year, width: 4, separator: "-")
+        write(month, width: 2, separator: "-")
+        write(day, width: 2, separator: "T")
+        write(hours, width: 2, separator: ":")
+        write(minutes, width: 2, separator: ":")
+        write(milliseconds / 1000, width: 2, separator: ".")
+        write(milliseconds % 1000, width: 3, separator: "Z")
         return String(decoding: text, as: UTF8.self)
     }
 
     /// Returns the number of days since 1970-01-01, using Howard Hinnant's `days_from_civil`.
-    private static func days(_ year: Int64, _ month: Int64, _ day: Int64) -> Int64 {
+    private static func days(year: Int64, month: Int64, day: Int64) -> Int64 {
         let year = month <= 2 ? year - 1 : year
         let era = year.quotientAndRemainder(flooringBy: 400).quotient
         let yearOfEra = year - era * 400

@@ -78,8 +78,8 @@ package struct FinishedSpan: Sendable {
     package var error: String?
 
     package init(
-        _ name: String, _ kind: Kind, _ context: TraceParent, parentID: String?, from start: UInt64, to end: UInt64,
-        _ attributes: [JSONValue.Member] = [], error: String? = nil
+        _ name: String, kind: Kind, context: TraceParent, parentID: String?, from start: UInt64, to end: UInt64,
+        attributes: [JSONValue.Member] = [], error: String? = nil
     ) {
         self.name = name
         self.kind = kind

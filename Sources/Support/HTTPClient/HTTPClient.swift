@@ -75,7 +75,7 @@ public final class HTTPClient: Sendable {
         let buffer = StreamBuffer(capacity: configuration.streamBufferSize)
         let transfer = Transfer(request, receiver: buffer)
         let head = try await submit(transfer, andAwait: buffer.head)
-        return HTTPStream(head: head, body: HTTPBody(StreamOwner(loop, transfer, buffer)))
+        return HTTPStream(head: head, body: HTTPBody(StreamOwner(loop: loop, transfer: transfer, buffer: buffer)))
     }
 
     private func submit<Value>(

@@ -42,7 +42,7 @@ final class StreamOwner: Sendable {
     private let transfer: Transfer
     private let buffer: StreamBuffer
 
-    init(_ loop: CurlLoop, _ transfer: Transfer, _ buffer: StreamBuffer) {
+    init(loop: CurlLoop, transfer: Transfer, buffer: StreamBuffer) {
         self.loop = loop
         self.transfer = transfer
         self.buffer = buffer

@@ -38,7 +38,7 @@ private struct GroupRequest {
     func members(deadline: ContinuousClock.Instant) throws(KafkaError) -> (ids: [String], assignedCount: Int) {
         let context = "list the members of the group \(name)"
         return try sendAdminRequest(
-            RD_KAFKA_ADMIN_OP_DESCRIBECONSUMERGROUPS, context, of: client, handle, deadline: deadline
+            RD_KAFKA_ADMIN_OP_DESCRIBECONSUMERGROUPS, context: context, of: client, handle: handle, deadline: deadline
         ) {
             options, _, queue in
             name.withCString { name in
@@ -79,7 +79,7 @@ private struct GroupRequest {
         var requests: [OpaquePointer?] = [rd_kafka_ListConsumerGroupOffsets_new(name, nil)]
         defer { rd_kafka_ListConsumerGroupOffsets_destroy(requests[0]) }
         return try sendAdminRequest(
-            RD_KAFKA_ADMIN_OP_LISTCONSUMERGROUPOFFSETS, context, of: client, handle, deadline: deadline
+            RD_KAFKA_ADMIN_OP_LISTCONSUMERGROUPOFFSETS, context: context, of: client, handle: handle, deadline: deadline
         ) {
             options, _, queue in
             rd_kafka_ListConsumerGroupOffsets(handle, &requests, 1, options, queue)

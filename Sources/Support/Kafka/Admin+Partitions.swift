@@ -19,7 +19,9 @@ extension Admin {
             }
             defer { rd_kafka_NewPartitions_destroy(request) }
             var requests: [OpaquePointer?] = [request]
-            try sendAdminRequest(RD_KAFKA_ADMIN_OP_CREATEPARTITIONS, context, of: client, handle, deadline: deadline) {
+            try sendAdminRequest(
+                RD_KAFKA_ADMIN_OP_CREATEPARTITIONS, context: context, of: client, handle: handle, deadline: deadline
+            ) {
                 options, _, queue in
                 rd_kafka_CreatePartitions(handle, &requests, 1, options, queue)
             } read: { event throws(KafkaError) in

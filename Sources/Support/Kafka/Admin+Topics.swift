@@ -41,7 +41,7 @@ extension Admin {
             let names = Set(topics).map { strdup(client.names.kafkaName(of: $0)) }
             defer { for name in names { free(name) } }
             return try sendAdminRequest(
-                RD_KAFKA_ADMIN_OP_ANY, "describe topics", of: client, handle, deadline: deadline
+                RD_KAFKA_ADMIN_OP_ANY, context: "describe topics", of: client, handle: handle, deadline: deadline
             ) {
                 options, _, queue in
                 orchestra_describe_topics(handle, names, names.count, options, queue)
@@ -85,7 +85,7 @@ extension Admin {
         let timestamp = Int64(boundary == .start ? RD_KAFKA_OFFSET_BEGINNING : RD_KAFKA_OFFSET_END)
         let query = Dictionary(partitions.map { ($0, timestamp) }) { first, _ in first }
         return try await client.run { [client] handle in
-            PartitionList.with(query, client.names) { list -> Result<[TopicPartition: Int64], KafkaError> in
+            PartitionList.with(query, names: client.names) { list -> Result<[TopicPartition: Int64], KafkaError> in
                 let code = rd_kafka_offsets_for_times(handle, list, Admin.milliseconds(until: deadline))
                 guard code == RD_KAFKA_RESP_ERR_NO_ERROR else {
                     return .failure(KafkaError(code, "list offsets", on: client))

@@ -197,7 +197,7 @@ package final class Admin: Sendable {
 ///     response.
 ///   - read: Extracts the result from the response event.
 func sendAdminRequest<Response>(
-    _ operation: rd_kafka_admin_op_t, _ context: String, of client: ClientHandle, _ handle: OpaquePointer,
+    _ operation: rd_kafka_admin_op_t, context: String, of client: ClientHandle, handle: OpaquePointer,
     deadline: ContinuousClock.Instant,
     send: (_ options: OpaquePointer?, _ timeoutMilliseconds: Int32, _ queue: OpaquePointer?) -> Void,
     read: (_ event: OpaquePointer) throws(KafkaError) -> Response
@@ -238,8 +238,9 @@ private struct DescribeTopicRequest {
         }
         defer { rd_kafka_ConfigResource_destroy(resource) }
         var resources: [OpaquePointer?] = [resource]
-        return try sendAdminRequest(RD_KAFKA_ADMIN_OP_DESCRIBECONFIGS, context, of: client, handle, deadline: deadline)
-        {
+        return try sendAdminRequest(
+            RD_KAFKA_ADMIN_OP_DESCRIBECONFIGS, context: context, of: client, handle: handle, deadline: deadline
+        ) {
             options, _, queue in
             rd_kafka_DescribeConfigs(handle, &resources, 1, options, queue)
         } read: { event throws(KafkaError) in
@@ -302,7 +303,9 @@ private final class CreateTopicsRequest {
     }
 
     func perform(deadline: ContinuousClock.Instant) throws(KafkaError) {
-        try sendAdminRequest(RD_KAFKA_ADMIN_OP_CREATETOPICS, "create topics", of: client, handle, deadline: deadline) {
+        try sendAdminRequest(
+            RD_KAFKA_ADMIN_OP_CREATETOPICS, context: "create topics", of: client, handle: handle, deadline: deadline
+        ) {
             options, timeout, queue in
             // The operation timeout is how long the broker waits for the new topics to propagate to all brokers.
             _ = withErrorText { text, size in

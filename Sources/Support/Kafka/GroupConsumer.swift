@@ -86,7 +86,9 @@ package final class GroupConsumer: Sendable {
             }
         }
         let code = try client.use { handle in
-            PartitionList.with(topics.map { TopicPartition($0) }, client.names) { rd_kafka_subscribe(handle, $0) }
+            PartitionList.with(topics.map { TopicPartition($0) }, names: client.names) {
+                rd_kafka_subscribe(handle, $0)
+            }
         }
         guard code == RD_KAFKA_RESP_ERR_NO_ERROR else {
             throw KafkaError(code, "subscribe to \(topics)", kind: .badConfiguration, on: client)
@@ -154,14 +156,14 @@ package final class GroupConsumer: Sendable {
     /// Stops fetching from partitions. They remain assigned to this member.
     package func pause(_ partitions: [TopicPartition]) {
         client.enqueue { [names = client.names] handle in
-            _ = PartitionList.with(partitions, names) { rd_kafka_pause_partitions(handle, $0) }
+            _ = PartitionList.with(partitions, names: names) { rd_kafka_pause_partitions(handle, $0) }
         }
     }
 
     /// Resumes fetching at the position where ``next(maximumRecords:)`` stopped.
     package func resume(_ partitions: [TopicPartition]) {
         client.enqueue { [wakeFetchers, names = client.names] handle in
-            _ = PartitionList.with(partitions, names) { rd_kafka_resume_partitions(handle, $0) }
+            _ = PartitionList.with(partitions, names: names) { rd_kafka_resume_partitions(handle, $0) }
             wakeFetchers(handle)
         }
     }
@@ -197,7 +199,7 @@ package final class GroupConsumer: Sendable {
             try? await Task.sleep(for: .milliseconds(50))
         }
         client.enqueue { [names = client.names] handle in
-            _ = PartitionList.with(topics.map { TopicPartition($0) }, names) { rd_kafka_subscribe(handle, $0) }
+            _ = PartitionList.with(topics.map { TopicPartition($0) }, names: names) { rd_kafka_subscribe(handle, $0) }
         }
     }
 

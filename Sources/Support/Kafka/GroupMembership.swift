@@ -47,7 +47,7 @@ final class GroupMembership: Sendable {
     /// Applies a rebalance and returns the event for the reader. Call it on the client's thread.
     func apply(_ change: Change, _ handle: OpaquePointer) -> Result<GroupEvent, KafkaError> {
         if change.isAssignment {
-            let code = PartitionList.with(change.partitions, client.names) { rd_kafka_assign(handle, $0) }
+            let code = PartitionList.with(change.partitions, names: client.names) { rd_kafka_assign(handle, $0) }
             guard code == RD_KAFKA_RESP_ERR_NO_ERROR else {
                 return .failure(KafkaError(code, "assign partitions", on: client))
             }
@@ -103,7 +103,7 @@ final class GroupMembership: Sendable {
         state.withLock { $0.commits[ObjectIdentifier(commit)] = commit }
         do {
             let code = try client.useWithMainQueue { handle, mainQueue in
-                PartitionList.with(offsets, client.names) { list in
+                PartitionList.with(offsets, names: client.names) { list in
                     rd_kafka_commit_queue(
                         handle, list, mainQueue,
                         { _, code, _, opaque in

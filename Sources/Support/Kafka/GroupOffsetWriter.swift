@@ -68,7 +68,9 @@ private final class OffsetCommit: Sendable {
         let handle = try client.enter()
         let queue: OpaquePointer = rd_kafka_queue_new(handle)
         responses = WakingQueue(queue, name: client.name)
-        let code = PartitionList.with(offsets, client.names) { rd_kafka_commit_queue(handle, $0, queue, nil, nil) }
+        let code = PartitionList.with(offsets, names: client.names) {
+            rd_kafka_commit_queue(handle, $0, queue, nil, nil)
+        }
         // If this throws, `deinit` destroys the queue and releases the client.
         guard code == RD_KAFKA_RESP_ERR_NO_ERROR else { throw error(code) }
     }

@@ -152,7 +152,7 @@ final class Assignment: Sendable {
         let stream = PartitionStream(
             queue: WakingQueue(native, name: "\(client.name) \(Assignment.summary(partitions))"),
             partitions: partitions, partitionQueues: partitionQueues)
-        let error = PartitionList.with(starts, client.names) { rd_kafka_incremental_assign(handle, $0) }
+        let error = PartitionList.with(starts, names: client.names) { rd_kafka_incremental_assign(handle, $0) }
         if let failure = CallFailure(consuming: error) {
             destroy(stream)
             return .failure(KafkaError(failure.code, "open partitions", detail: failure.message, on: client))
@@ -172,7 +172,9 @@ final class Assignment: Sendable {
         }
         guard wasOpen else { return }
         stream.queue.close()
-        let error = PartitionList.with(stream.partitions, client.names) { rd_kafka_incremental_unassign(handle, $0) }
+        let error = PartitionList.with(stream.partitions, names: client.names) {
+            rd_kafka_incremental_unassign(handle, $0)
+        }
         if let error { rd_kafka_error_destroy(error) }
         // librdkafka stops the fetchers asynchronously on its main thread, and then clears the forwarding of their
         // queues. That must not clear the forwarding of a later `open`. The following call waits for that thread.

@@ -6,7 +6,7 @@ enum PartitionList {
     typealias Native = UnsafeMutablePointer<rd_kafka_topic_partition_list_t>
 
     static func with<Outcome>(
-        _ offsets: [TopicPartition: Int64], _ names: ClusterNames, _ body: (Native) -> Outcome
+        _ offsets: [TopicPartition: Int64], names: ClusterNames, body: (Native) -> Outcome
     ) -> Outcome {
         let list: Native = rd_kafka_topic_partition_list_new(Int32(clamping: offsets.count))
         defer { rd_kafka_topic_partition_list_destroy(list) }
@@ -18,7 +18,7 @@ enum PartitionList {
     }
 
     static func with<Outcome>(
-        _ partitions: [TopicPartition], _ names: ClusterNames, _ body: (Native) -> Outcome
+        _ partitions: [TopicPartition], names: ClusterNames, body: (Native) -> Outcome
     ) -> Outcome {
         let list: Native = rd_kafka_topic_partition_list_new(Int32(clamping: partitions.count))
         defer { rd_kafka_topic_partition_list_destroy(list) }

@@ -78,7 +78,7 @@ package final class Producer: Sendable {
         let outage = OutageMonitor.shared(configuration, logger: logger)
         client = try ClientHandle(
             properties, name: "\(configuration.clientID)/producer", logger: logger,
-            onDelivery: { message in Producer.delivered(message, outstanding, outage) })
+            onDelivery: { message in Producer.delivered(message, outstanding: outstanding, outage: outage) })
     }
 
     deinit {
@@ -171,7 +171,7 @@ package final class Producer: Sendable {
 
     /// Handles a delivery report on the client's thread.
     private static func delivered(
-        _ message: UnsafePointer<rd_kafka_message_t>, _ outstanding: Outstanding, _ outage: OutageMonitor
+        _ message: UnsafePointer<rd_kafka_message_t>, outstanding: Outstanding, outage: OutageMonitor
     ) {
         guard let opaque = message.pointee._private else { return }
         let delivery = Unmanaged<Delivery>.fromOpaque(opaque).takeRetainedValue()

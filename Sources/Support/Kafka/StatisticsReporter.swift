@@ -82,30 +82,33 @@ final class StatisticsReporter: Sendable {
         // Ignore a report that cannot be parsed, because metrics must never stop the client.
         guard let snapshot = try? JSONDecoder().decode(Snapshot.self, from: Data(json)) else { return }
         handlers.withLock { handlers in
-            set("kafka.client.queued.records", [], snapshot.msgCnt, &handlers)
-            set("kafka.client.queued.bytes", [], snapshot.msgSize, &handlers)
-            count("kafka.client.sent.bytes", snapshot.txBytes, &handlers)
-            count("kafka.client.received.bytes", snapshot.rxBytes, &handlers)
+            set("kafka.client.queued.records", dimensions: [], to: snapshot.msgCnt, handlers: &handlers)
+            set("kafka.client.queued.bytes", dimensions: [], to: snapshot.msgSize, handlers: &handlers)
+            count("kafka.client.sent.bytes", total: snapshot.txBytes, handlers: &handlers)
+            count("kafka.client.received.bytes", total: snapshot.rxBytes, handlers: &handlers)
             // Brokers with a negative id are bootstrap addresses and coordinators, which duplicate other entries.
             for broker in (snapshot.brokers ?? [:]).values where broker.nodeid >= 0 {
-                let gauge = gauge("kafka.broker.rtt.seconds", [("broker", "\(broker.nodeid)")], &handlers)
+                let gauge = gauge(
+                    "kafka.broker.rtt.seconds", dimensions: [("broker", "\(broker.nodeid)")], handlers: &handlers)
                 if let rtt = broker.rtt { gauge.record(Double(rtt.p99) / 1_000_000) }
             }
             guard isConsumer else { return }
             for (topic, content) in snapshot.topics ?? [:] {
                 for (partition, values) in content.partitions ?? [:] where values.desired == true {
                     let dimensions = [("topic", names.topic(ofKafkaName: topic) ?? topic), ("partition", partition)]
-                    set("kafka.consumer.queued.records", dimensions, values.fetchqCnt, &handlers)
+                    set(
+                        "kafka.consumer.queued.records", dimensions: dimensions, to: values.fetchqCnt,
+                        handlers: &handlers)
                     // librdkafka reports -1 while the lag is unknown.
                     if let lag = values.consumerLag, lag >= 0 {
-                        set("kafka.consumer.lag.records", dimensions, lag, &handlers)
+                        set("kafka.consumer.lag.records", dimensions: dimensions, to: lag, handlers: &handlers)
                     }
                 }
             }
         }
     }
 
-    private func gauge(_ label: String, _ dimensions: [(String, String)], _ handlers: inout Handlers) -> Gauge {
+    private func gauge(_ label: String, dimensions: [(String, String)], handlers: inout Handlers) -> Gauge {
         let key = dimensions.reduce(label) { "\($0)|\($1.1)" }
         if let known = handlers.gauges[key] { return known }
         let gauge = Gauge(label: label, dimensions: [("client", client)] + dimensions, factory: factory)
@@ -114,14 +117,14 @@ final class StatisticsReporter: Sendable {
     }
 
     private func set(
-        _ label: String, _ dimensions: [(String, String)], _ value: Int64?, _ handlers: inout Handlers
+        _ label: String, dimensions: [(String, String)], to value: Int64?, handlers: inout Handlers
     ) {
         guard let value else { return }
-        gauge(label, dimensions, &handlers).record(value)
+        gauge(label, dimensions: dimensions, handlers: &handlers).record(value)
     }
 
     /// Increments a counter by the change since the previous report. librdkafka reports cumulative totals.
-    private func count(_ label: String, _ total: Int64?, _ handlers: inout Handlers) {
+    private func count(_ label: String, total: Int64?, handlers: inout Handlers) {
         guard let total else { return }
         let known =
             handlers.counters[label]

@@ -196,8 +196,9 @@ private final class Transactions: Sendable {
         {
             partitionCounts.withLock { $0 = counts }
         }
-        return perform(handle, Step(context: "initialize the transactional producer", deadline: deadline, expected: 0))
-        {
+        return perform(
+            handle, step: Step(context: "initialize the transactional producer", deadline: deadline, expected: 0)
+        ) {
             rd_kafka_init_transactions(handle, Admin.milliseconds(until: deadline))
         }.map { enter(.ready) }
     }
@@ -208,14 +209,14 @@ private final class Transactions: Sendable {
         if let error = check(handle, records, deadline: deadline) { return .failure(error) }
         deliveries.reset()
         let step = Step(context: "commit the transaction", deadline: deadline, expected: records.count)
-        return perform(handle, step) { rd_kafka_begin_transaction(handle) }
+        return perform(handle, step: step) { rd_kafka_begin_transaction(handle) }
             .flatMap {
                 enter(.inTransaction)
-                return produce(handle, records, step)
+                return produce(handle, records: records, step: step)
             }
             .flatMap {
                 enter(.committing)
-                return perform(handle, step) {
+                return perform(handle, step: step) {
                     rd_kafka_commit_transaction(handle, Admin.milliseconds(until: deadline))
                 }
             }
@@ -263,7 +264,7 @@ private final class Transactions: Sendable {
     }
 
     private func produce(
-        _ handle: OpaquePointer, _ records: [ProducerRecord], _ step: Step
+        _ handle: OpaquePointer, records: [ProducerRecord], step: Step
     ) -> Result<Void, KafkaError> {
         for record in records {
             var code = record.produce(to: handle, topics: topics, opaque: nil)
@@ -273,17 +274,17 @@ private final class Transactions: Sendable {
                 code = record.produce(to: handle, topics: topics, opaque: nil)
             }
             guard code != RD_KAFKA_RESP_ERR_NO_ERROR else { continue }
-            let failure = currentFailure(handle, code, record)
+            let failure = currentFailure(handle, code: code, record: record)
             // Before aborting, let librdkafka finish adding partitions to the transaction. See `check`.
             if !failure.isFatal { rd_kafka_flush(handle, 2000) }
-            if let outcome = handleFailure(handle, failure, step) { return outcome }
+            if let outcome = handleFailure(handle, failure: failure, step: step) { return outcome }
         }
         return .success(())
     }
 
     /// Classifies the rejection of a record. It requires an abort, unless librdkafka has had a fatal error.
     private func currentFailure(
-        _ handle: OpaquePointer, _ code: rd_kafka_resp_err_t, _ record: ProducerRecord
+        _ handle: OpaquePointer, code: rd_kafka_resp_err_t, record: ProducerRecord
     ) -> CallFailure {
         let (fatal, errorText) = withErrorText { text, size in rd_kafka_fatal_error(handle, text, size) }
         if fatal != RD_KAFKA_RESP_ERR_NO_ERROR {
@@ -295,11 +296,11 @@ private final class Transactions: Sendable {
 
     /// Retries a call until it succeeds or the state machine returns an error.
     private func perform(
-        _ handle: OpaquePointer, _ step: Step, _ call: () -> OpaquePointer?
+        _ handle: OpaquePointer, step: Step, call: () -> OpaquePointer?
     ) -> Result<Void, KafkaError> {
         var backoff = Backoff(minimum: .milliseconds(10), maximum: .milliseconds(320))
         while let failure = CallFailure(consuming: call()) {
-            if let outcome = handleFailure(handle, failure, step) { return outcome }
+            if let outcome = handleFailure(handle, failure: failure, step: step) { return outcome }
             // Serve callbacks during the backoff before the next attempt.
             rd_kafka_poll(handle, Int32(backoff.next().wholeMilliseconds))
         }
@@ -310,7 +311,7 @@ private final class Transactions: Sendable {
     ///
     /// - Returns: The outcome of the transaction, or `nil` if the call should be retried.
     private func handleFailure(
-        _ handle: OpaquePointer, _ failure: CallFailure, _ step: Step
+        _ handle: OpaquePointer, failure: CallFailure, step: Step
     ) -> Result<Void, KafkaError>? {
         let code = failure.isFatal ? fatalCode(handle) ?? failure.code : failure.code
         var error = KafkaError(code, step.context, detail: failure.message, on: client)
@@ -326,7 +327,7 @@ private final class Transactions: Sendable {
         case .abort(let error):
             let before = producerID.known(handle)
             let abortStep = Step(context: "abort the transaction", deadline: .now + timeout, expected: step.expected)
-            return perform(handle, abortStep) {
+            return perform(handle, step: abortStep) {
                 rd_kafka_abort_transaction(handle, Admin.milliseconds(until: abortStep.deadline))
             }
             .mapError { $0.addingAbortCause(error) }

@@ -60,7 +60,7 @@ package enum Markdown {
 
     private static func convert(_ node: OpaquePointer, _ children: JSONValue) -> JSONValue {
         func text(_ pointer: UnsafePointer<CChar>?) -> String { pointer.map { String(cString: $0) } ?? "" }
-        func element(_ tag: String, _ content: JSONValue? = nil, _ attributes: [JSONValue.Member] = []) -> JSONValue {
+        func element(_ tag: String, content: JSONValue? = nil, attributes: [JSONValue.Member] = []) -> JSONValue {
             .object([("tag", .string(tag)), ("children", content ?? children)] + attributes)
         }
         let type = text(cmark_node_get_type_string(node))
@@ -68,11 +68,11 @@ package enum Markdown {
         switch type {
         case "softbreak": return "\n"
         case "heading": return element("h\(cmark_node_get_heading_level(node))")
-        case "code": return element("code", [literal])
-        case "code_block": return element("pre", [literal])
-        case "html_block": return element("p", [literal])
+        case "code": return element("code", content: [literal])
+        case "code_block": return element("pre", content: [literal])
+        case "html_block": return element("p", content: [literal])
         case "list" where cmark_node_get_list_type(node) == CMARK_ORDERED_LIST:
-            return element("ol", nil, [("start", .integer(Int(cmark_node_get_list_start(node))))])
+            return element("ol", content: nil, attributes: [("start", .integer(Int(cmark_node_get_list_start(node))))])
         case "list": return element("ul")
         case "table_cell":
             return element(text(cmark_node_get_type_string(cmark_node_parent(node))) == "table_header" ? "th" : "td")
@@ -81,9 +81,9 @@ package enum Markdown {
             let label: JSONValue = type == "image" ? .array(["Image: "] + (children.arrayValue ?? [])) : children
             guard ["http://", "https://", "mailto:"].contains(where: url.lowercased().hasPrefix)
             else {
-                return element("span", label)
+                return element("span", content: label)
             }
-            return element("a", label == [] ? [.string(url)] : label, [("href", .string(url))])
+            return element("a", content: label == [] ? [.string(url)] : label, attributes: [("href", .string(url))])
         default: return tags[type].map { element($0) } ?? literal
         }
     }

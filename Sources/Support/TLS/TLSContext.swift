@@ -33,14 +33,17 @@ package final class TLSContext: Sendable {
         self.side = side
         self.pointer = pointer
         // From this point, `deinit` frees the context even if the initializer throws.
-        try check(copenssl_require_tls13(pointer), .library, "OpenSSL does not support TLS 1.3")
+        try check(copenssl_require_tls13(pointer), part: .library, otherwise: "OpenSSL does not support TLS 1.3")
         copenssl_release_buffers(pointer)
         copenssl_cache_no_sessions(pointer)
-        try check(SSL_CTX_set_num_tickets(pointer, 0), .library, "session tickets cannot be disabled")
+        try check(SSL_CTX_set_num_tickets(pointer, 0), part: .library, otherwise: "session tickets cannot be disabled")
         SSL_CTX_set_verify(pointer, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nil)
         try check(
-            SSL_CTX_use_certificate_chain_file(pointer, certificate), .certificate, "the file contains no certificate")
-        try check(SSL_CTX_load_verify_file(pointer, trustRoots), .trustRoots, "the file contains no certificate")
+            SSL_CTX_use_certificate_chain_file(pointer, certificate), part: .certificate,
+            otherwise: "the file contains no certificate")
+        try check(
+            SSL_CTX_load_verify_file(pointer, trustRoots), part: .trustRoots,
+            otherwise: "the file contains no certificate")
         try useKey(key)
     }
 
@@ -60,11 +63,12 @@ package final class TLSContext: Sendable {
         }
         side = .server
         self.pointer = pointer
-        try check(copenssl_require_tls12(pointer), .library, "OpenSSL does not support TLS 1.2")
+        try check(copenssl_require_tls12(pointer), part: .library, otherwise: "OpenSSL does not support TLS 1.2")
         copenssl_release_buffers(pointer)
         copenssl_cache_no_sessions(pointer)
         try check(
-            SSL_CTX_use_certificate_chain_file(pointer, certificate), .certificate, "the file contains no certificate")
+            SSL_CTX_use_certificate_chain_file(pointer, certificate), part: .certificate,
+            otherwise: "the file contains no certificate")
         try useKey(key)
     }
 
@@ -75,9 +79,11 @@ package final class TLSContext: Sendable {
             throw .last(.library, otherwise: "OpenSSL is out of memory")
         }
         let context = TLSContext(.client, taking: pointer)
-        try context.check(copenssl_require_tls12(pointer), .library, "OpenSSL does not support TLS 1.2")
+        try context.check(
+            copenssl_require_tls12(pointer), part: .library, otherwise: "OpenSSL does not support TLS 1.2")
         SSL_CTX_set_verify(pointer, SSL_VERIFY_PEER, nil)
-        try context.check(SSL_CTX_set_default_verify_paths(pointer), .trustRoots, "the system has no trusted roots")
+        try context.check(
+            SSL_CTX_set_default_verify_paths(pointer), part: .trustRoots, otherwise: "the system has no trusted roots")
         return context
     }
 
@@ -98,12 +104,13 @@ package final class TLSContext: Sendable {
             throw .last(.key, otherwise: "the file contains no private key")
         }
         defer { EVP_PKEY_free(key) }
-        try check(SSL_CTX_use_PrivateKey(pointer, key), .pair, "the key does not match the certificate")
+        try check(
+            SSL_CTX_use_PrivateKey(pointer, key), part: .pair, otherwise: "the key does not match the certificate")
         // The previous call accepts a key whose algorithm differs from the certificate's.
-        try check(SSL_CTX_check_private_key(pointer), .pair, "the key does not match the certificate")
+        try check(SSL_CTX_check_private_key(pointer), part: .pair, otherwise: "the key does not match the certificate")
     }
 
-    private func check(_ result: Int32, _ part: TLSError.Part, _ otherwise: String) throws(TLSError) {
+    private func check(_ result: Int32, part: TLSError.Part, otherwise: String) throws(TLSError) {
         if result != 1 { throw .last(part, otherwise: otherwise) }
     }
 }

@@ -73,8 +73,8 @@ final class WebSocketHandler: ChannelDuplexHandler {
                 sender.resume(returning: result.mapError { WebSocket.Closed(code: 1_006, reason: "\($0)") })
             }
             switch message {
-            case .text(let text): write(.text, ByteBuffer(string: text), promise)
-            case .binary(let bytes): write(.binary, ByteBuffer(bytes: bytes), promise)
+            case .text(let text): write(.text, payload: ByteBuffer(string: text), promise: promise)
+            case .binary(let bytes): write(.binary, payload: ByteBuffer(bytes: bytes), promise: promise)
             }
         }
     }
@@ -91,7 +91,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
             payload.writeString(status.reason.cut(toUTF8Length: 123))
         }
         let written = context.eventLoop.makePromise(of: Void.self)
-        write(.connectionClose, payload, written)
+        write(.connectionClose, payload: payload, promise: written)
         end(status)
         timer = context.eventLoop.assumeIsolated().scheduleTask(in: WebSocketHandler.closeTimeout) {
             context.close(promise: nil)
@@ -162,7 +162,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
             do throws(WebSocket.Closed) {
                 switch try assembler.next(from: &input) {
                 case .message(let message): receiver.take()?.resume(returning: .success(message))
-                case .ping(let payload): write(.pong, payload, nil)
+                case .ping(let payload): write(.pong, payload: payload, promise: nil)
                 case .close(let status): close(status)
                 case nil:
                     if input.readableBytes == 0 { input = ByteBuffer() } else { input.discardReadBytes() }
@@ -197,7 +197,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
         for (message, sender) in unsent { send(message, sender) }
     }
 
-    private func write(_ opcode: WebSocketOpcode, _ payload: ByteBuffer, _ promise: EventLoopPromise<Void>?) {
+    private func write(_ opcode: WebSocketOpcode, payload: ByteBuffer, promise: EventLoopPromise<Void>?) {
         let frame = WebSocketFrame(fin: true, opcode: opcode, maskKey: isClient ? .random() : nil, data: payload)
         context?.writeAndFlush(wrapOutboundOut(frame), promise: promise)
     }
@@ -219,7 +219,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
             return drop("The peer has stopped responding.")
         }
         scheduleCheck(context)
-        if buffered == 0 { write(.ping, ByteBuffer(), nil) }
+        if buffered == 0 { write(.ping, payload: ByteBuffer(), promise: nil) }
     }
 
     private func drop(_ reason: String) {

@@ -31,14 +31,14 @@ struct ProbeCommand: AsyncParsableCommand {
         try await silos.withCalls { calls in
             await withDiscardingTaskGroup { group in
                 for key in keys.split(separator: ",").map(String.init) {
-                    group.addTask { await probe(key, calls, history, every: interval) }
+                    group.addTask { await probe(key, calls: calls, history: history, every: interval) }
                 }
             }
         }
         history.close()
     }
 
-    private func probe(_ key: String, _ calls: SiloCalls, _ history: History, every interval: Duration) async {
+    private func probe(_ key: String, calls: SiloCalls, history: History, every interval: Duration) async {
         await withDiscardingTaskGroup { group in
             var due = ContinuousClock.now
             let end = due + .seconds(seconds)

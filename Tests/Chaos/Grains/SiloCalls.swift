@@ -56,17 +56,18 @@ struct SiloCalls: Sendable {
         _ command: C, to type: GrainType, key: String, requestID: String
     ) async throws(OrchestraError) -> C.Reply {
         let payload = try encode(command)
-        return try await call(type, key, .command, C.name, payload, requestID)
+        return try await call(type, key: key, kind: .command, method: C.name, payload: payload, requestID: requestID)
     }
 
     func ask<Q: GrainQuery>(_ query: Q, of type: GrainType, key: String) async throws(OrchestraError) -> Q.Reply {
         let payload = try encode(query)
-        return try await call(type, key, .query, Q.name, payload, UUID().uuidString)
+        return try await call(
+            type, key: key, kind: .query, method: Q.name, payload: payload, requestID: UUID().uuidString)
     }
 
     private func call<Reply: Decodable>(
-        _ type: GrainType, _ key: String, _ kind: GrainCallRequest.Kind, _ method: String, _ payload: Bytes,
-        _ requestID: String
+        _ type: GrainType, key: String, kind: GrainCallRequest.Kind, method: String, payload: Bytes,
+        requestID: String
     ) async throws(OrchestraError) -> Reply {
         let reply = try await client.handle(
             GrainCallRequest(

@@ -55,9 +55,9 @@
             } catch is WireError {
                 return false
             }
-            let first = try written(write, api, version)
+            let first = try written(by: write, api: api, version: version)
             var second = codec(reading: first, api, version)
-            let again = try written(try decode(&second), api, version)
+            let again = try written(by: try decode(&second), api: api, version: version)
             guard again == first else {
                 throw FuzzFailure("\(api.key) version \(version) does not round-trip: \(bytes)")
             }
@@ -73,7 +73,7 @@
         }
 
         private func written(
-            _ write: (inout WireCodec) throws -> Void, _ api: API, _ version: Int16
+            by write: (inout WireCodec) throws -> Void, api: API, version: Int16
         ) throws -> ByteBuffer {
             var wire = WireCodec(writingTo: ByteBuffer(), version: version, isFlexible: api.isFlexible(version))
             try write(&wire)

@@ -51,9 +51,9 @@ struct MessageFuzzer {
             accepted += 1
             now = now + .milliseconds(random.below(400))
             let sender = NodeID("node-\(1 + random.below(2 * Self.memberCount))")
-            try deliver(&member, .received(message, from: sender), at: now, &random)
+            try deliver(to: &member, event: .received(message, from: sender), at: now, random: &random)
         }
-        try deliver(&member, .wake, at: now + .seconds(random.below(5)), &random)
+        try deliver(to: &member, event: .wake, at: now + .seconds(random.below(5)), random: &random)
     }
 
     /// Decodes mutated bytes and returns the message, or `nil` if the codec rejects the bytes.
@@ -77,7 +77,7 @@ struct MessageFuzzer {
     }
 
     private mutating func deliver(
-        _ member: inout Membership, _ event: MembershipEvent, at now: Moment, _ random: inout SeededGenerator
+        to member: inout Membership, event: MembershipEvent, at now: Moment, random: inout SeededGenerator
     ) throws {
         let before = member.table.count
         var directives: [MembershipDirective] = []

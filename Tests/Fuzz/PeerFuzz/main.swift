@@ -31,7 +31,7 @@ do {
         try messages.run(&random)
         if index % 4 == 0 { try handshakes.run(&random) }
     }
-    try Coverage.check(frames, messages, handshakes, cases: Int(arguments.count))
+    try Coverage.check(frames: frames, messages: messages, handshakes: handshakes, cases: Int(arguments.count))
     print(
         "peer-fuzz: Ran \(arguments.count) cases with seed \(arguments.seed) "
             + "in \(Int(Date().timeIntervalSince(began))) s. "
@@ -46,7 +46,7 @@ do {
 /// Verifies that enough inputs were accepted and rejected. Otherwise, the run would test little beyond the first check.
 enum Coverage {
     static func check(
-        _ frames: FrameFuzzer, _ messages: MessageFuzzer, _ handshakes: HandshakeFuzzer, cases: Int
+        frames: FrameFuzzer, messages: MessageFuzzer, handshakes: HandshakeFuzzer, cases: Int
     ) throws {
         guard cases >= 1000 else { return }
         for (label, count, share) in [

@@ -39,7 +39,7 @@ final class BoardHistory: @unchecked Sendable {
         return Beginning(seen: grain.activations.mapValues(\.seen), ended: grain.ended)
     }
 
-    func answered(_ key: String, _ state: BoardState, _ beginning: Beginning, adds: Bool) {
+    func answered(_ key: String, state: BoardState, beginning: Beginning, adds: Bool) {
         var grain = grains[key] ?? Grain()
         defer { grains[key] = grain }
         answers += 1

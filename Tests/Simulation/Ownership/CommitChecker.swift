@@ -62,13 +62,13 @@ final class CommitChecker: @unchecked Sendable {
                 transaction.verdict == .committed
             else { continue }
             let writer = Writer(producer: transaction.producer, epoch: transaction.epoch)
-            check(record, of: writer, at: offset, number, &partition)
+            check(record, of: writer, at: offset, number: number, partition: &partition)
         }
         partitions[number] = partition
     }
 
     private func check(
-        _ record: ProducerRecord, of writer: Writer, at offset: Int64, _ number: Int32, _ partition: inout Partition
+        _ record: ProducerRecord, of writer: Writer, at offset: Int64, number: Int32, partition: inout Partition
     ) {
         switch ChangelogKey(record.key ?? []) {
         case .claim(let silo): partition.claims[silo] = record.value == nil ? nil : (writer, offset)
@@ -76,14 +76,14 @@ final class CommitChecker: @unchecked Sendable {
             guard let value = record.value,
                 let progress = try? codec.decodeIfKnown(PartitionProgress.self, from: value)
             else { return history.violation("Partition \(number): a progress record cannot be decoded") }
-            check(progress, of: writer, at: offset, number, &partition)
+            check(progress, of: writer, at: offset, number: number, partition: &partition)
         default: break
         }
     }
 
     private func check(
-        _ progress: PartitionProgress, of writer: Writer, at offset: Int64, _ number: Int32,
-        _ partition: inout Partition
+        _ progress: PartitionProgress, of writer: Writer, at offset: Int64, number: Int32,
+        partition: inout Partition
     ) {
         commits += 1
         if progress.sequence != partition.sequence + 1 {

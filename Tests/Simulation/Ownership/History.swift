@@ -50,8 +50,8 @@ final class History: @unchecked Sendable {
         if !isStray { grains[key, default: Grain()].straight += 1 }
     }
 
-    func read(_ key: String, _ total: Int, _ beginning: Beginning) {
-        check(key, total, atLeast: beginning.floor, "A query")
+    func read(_ key: String, total: Int, beginning: Beginning) {
+        check(key, total: total, atLeast: beginning.floor, what: "A query")
     }
 
     func notFound(_ key: String, _ beginning: Beginning) {
@@ -59,15 +59,15 @@ final class History: @unchecked Sendable {
         if !beginning.mayBeAbsent { violation("\(key) was not found, but its total is at least \(beginning.floor)") }
     }
 
-    func added(_ key: String, _ total: Int, _ beginning: Beginning) {
-        check(key, total, atLeast: beginning.floor + 1, "A command")
+    func added(_ key: String, total: Int, beginning: Beginning) {
+        check(key, total: total, atLeast: beginning.floor + 1, what: "A command")
         if grains[key]?.replies.insert(total).inserted != true {
             violation("\(key) returned \(total) for two commands")
         }
         grains[key]?.answered += 1
     }
 
-    private func check(_ key: String, _ total: Int, atLeast floor: Int, _ what: String) {
+    private func check(_ key: String, total: Int, atLeast floor: Int, what: String) {
         operations += 1
         var grain = grains[key] ?? Grain()
         world.mark(UInt64(truncatingIfNeeded: total) << 4 | 5)

@@ -52,7 +52,7 @@ final class ModelProducer: TransactionSink, @unchecked Sendable {
         // Sometimes split the transaction into two requests, so that other clients can act in between.
         let half = kafka.world.happens(0.5) ? batch.records.count / 2 : 0
         for (part, records) in [batch.records[..<half], batch.records[half...]].enumerated() where !records.isEmpty {
-            try await append(Array(records), part, deadline)
+            try await append(Array(records), part: part, deadline: deadline)
         }
         if kafka.world.happens(kafka.abortRate) { try await abort("_TIMED_OUT") }
         switch await end(commit: true, deadline) {
@@ -68,7 +68,7 @@ final class ModelProducer: TransactionSink, @unchecked Sendable {
 
     func close() async { phase = .closed }
 
-    private func append(_ records: [ProducerRecord], _ part: Int, _ deadline: Int64) async throws(KafkaError) {
+    private func append(_ records: [ProducerRecord], part: Int, deadline: Int64) async throws(KafkaError) {
         let id = id
         let epoch = epoch
         let number = number

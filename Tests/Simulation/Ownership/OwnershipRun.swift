@@ -59,7 +59,7 @@ package final class OwnershipRun {
         self.settings = settings
         kafka = ModelKafka(in: world)
         network = ModelNetwork(in: world)
-        workload = try Workload(settings, network, kafka, keyCount: 3 + world.random.below(6))
+        workload = try Workload(settings: settings, network: network, kafka: kafka, keyCount: 3 + world.random.below(6))
         checker = CommitChecker(settings.codec, workload.history)
         names = (0..<settings.siloCount).map { "node-\($0)" }
         gossip = world.happens(0.2) ? RealGossip(names, world) : ModelGossip(names, network)

@@ -28,7 +28,7 @@ final class Workload: @unchecked Sendable {
     private(set) var running = 0
     private var orders = 0
 
-    init(_ settings: OwnershipSettings, _ network: ModelNetwork, _ kafka: ModelKafka, keyCount: Int) throws {
+    init(settings: OwnershipSettings, network: ModelNetwork, kafka: ModelKafka, keyCount: Int) throws {
         self.settings = settings
         self.network = network
         self.kafka = kafka
@@ -87,9 +87,9 @@ final class Workload: @unchecked Sendable {
             running += 1
             _ = Task(executorPreference: host) {
                 switch choice {
-                case 0: await self.visit(key, Note(token: token), Note.name, .command)
-                case 1: await self.visit(key, Consult(token: token), Consult.name, .command)
-                default: await self.visit(key, ReadBoard(), ReadBoard.name, .query)
+                case 0: await self.visit(key, message: Note(token: token), name: Note.name, kind: .command)
+                case 1: await self.visit(key, message: Consult(token: token), name: Consult.name, kind: .command)
+                default: await self.visit(key, message: ReadBoard(), name: ReadBoard.name, kind: .query)
                 }
                 self.running -= 1
             }
@@ -111,7 +111,7 @@ final class Workload: @unchecked Sendable {
     // MARK: Operations
 
     private func request<M: Encodable & Sendable>(
-        _ message: M, _ name: String, _ kind: GrainCallRequest.Kind, _ key: String, id: String,
+        _ message: M, name: String, kind: GrainCallRequest.Kind, key: String, id: String,
         of type: GrainType = Tally.type
     ) throws -> GrainCallRequest {
         GrainCallRequest(
@@ -132,8 +132,9 @@ final class Workload: @unchecked Sendable {
         let begun = history.begin(key, adds: true)
         while true {
             do {
-                let reply = try await send(request(AddOne(), AddOne.name, .command, key, id: id))
-                return history.added(key, try MessageCoding.decode(Int.self, from: reply.payload), begun)
+                let reply = try await send(request(AddOne(), name: AddOne.name, kind: .command, key: key, id: id))
+                return history.added(
+                    key, total: try MessageCoding.decode(Int.self, from: reply.payload), beginning: begun)
             } catch {
                 world.log("clients: \(id) of \(key) failed: \((error as? OrchestraError)?.code.rawValue ?? "\(error)")")
                 try? await host.sleep(.microseconds(world.between(20_000, 300_000)))
@@ -146,13 +147,13 @@ final class Workload: @unchecked Sendable {
     func read(_ key: String, after position: GrainCallRequest.Position? = nil) async -> Bool {
         let begun = history.begin(key, waitsForOrders: position != nil)
         do {
-            var request = try request(ReadTotal(), ReadTotal.name, .query, key, id: "query")
+            var request = try request(ReadTotal(), name: ReadTotal.name, kind: .query, key: key, id: "query")
             request.after = position
             let reply = try await send(request)
             if reply.version == 0 {
                 history.notFound(key, begun)
             } else {
-                history.read(key, try MessageCoding.decode(Int.self, from: reply.payload), begun)
+                history.read(key, total: try MessageCoding.decode(Int.self, from: reply.payload), beginning: begun)
             }
             return true
         } catch {
@@ -163,12 +164,12 @@ final class Workload: @unchecked Sendable {
     private func sendRejected(_ key: String, id: String) async {
         let begun = history.begin(key)
         do {
-            _ = try await send(request(Reject(), Reject.name, .command, key, id: id))
+            _ = try await send(request(Reject(), name: Reject.name, kind: .command, key: key, id: id))
         } catch {
             guard let error = error as? OrchestraError, error.code == .conflict, let total = Int(error.message) else {
                 return
             }
-            history.read(key, total, begun)
+            history.read(key, total: total, beginning: begun)
         }
     }
 
@@ -210,21 +211,21 @@ final class Workload: @unchecked Sendable {
     }
 
     private func visit(
-        _ key: String, _ message: some Encodable & Sendable, _ name: String, _ kind: GrainCallRequest.Kind
+        _ key: String, message: some Encodable & Sendable, name: String, kind: GrainCallRequest.Kind
     ) async {
         let adds = kind == .command
         let begun = boards.begin(key, adds: adds)
         let read = history.begin(key)
         // A failed call may have taken effect. It is not retried, because an in-memory grain does not deduplicate
         // requests.
-        guard let request = try? request(message, name, kind, key, id: "visit", of: Board.type),
+        guard let request = try? request(message, name: name, kind: kind, key: key, id: "visit", of: Board.type),
             let reply = try? await send(request),
             let state = try? MessageCoding.decode(BoardState.self, from: reply.payload),
             // A board that has not been called yet has no activation.
             !state.activation.isEmpty
         else { return }
-        boards.answered(key, state, begun, adds: adds)
-        if let total = state.total { history.read(key, total, read) }
+        boards.answered(key, state: state, beginning: begun, adds: adds)
+        if let total = state.total { history.read(key, total: total, beginning: read) }
     }
 
     // MARK: Final checks
@@ -247,7 +248,7 @@ final class Workload: @unchecked Sendable {
         // Misrouted records need some time to be republished to the correct partition.
         for _ in 0..<40 where total == nil || total != history.expected(of: key) {
             do {
-                var request = try request(ReadTotal(), ReadTotal.name, .query, key, id: "query")
+                var request = try request(ReadTotal(), name: ReadTotal.name, kind: .query, key: key, id: "query")
                 request.after = .init(topic: "orders", offset: end)
                 let reply = try await send(request)
                 total = try MessageCoding.decode(Int.self, from: reply.payload)

@@ -102,7 +102,7 @@ private struct Churn {
         joined.silos.append(newcomer)
         moved += Double(joined.placement.moved(from: placement))
         optimum += joined.share(of: newcomer)
-        for index in view.silos.indices.prefix(leavers) { leave(view, placement, index) }
+        for index in view.silos.indices.prefix(leavers) { leave(view: view, placement: placement, index: index) }
     }
 
     private mutating func load(_ view: View, _ placement: Placement) {
@@ -117,7 +117,7 @@ private struct Churn {
         }
     }
 
-    private mutating func leave(_ view: View, _ placement: Placement, _ index: Int) {
+    private mutating func leave(view: View, placement: Placement, index: Int) {
         var rest = view
         let leaver = rest.silos.remove(at: index)
         let after = rest.placement

@@ -65,10 +65,11 @@ package struct TextStatistics: Sendable, Hashable, Codable, FunctionValue {
         return try KernelPlugin(
             "Statistics", description: "Measures the length of a text.",
             functions: [
-                KernelFunction("Describe", "Describes the length of a text in one line.", input) { text in
+                KernelFunction("Describe", "Describes the length of a text in one line.", parameter: input) { text in
                     TextStatistics(text).summary
                 },
-                KernelFunction("Count", "Counts characters, words, sentences and lines of a text.", input) { text in
+                KernelFunction("Count", "Counts characters, words, sentences and lines of a text.", parameter: input) {
+                    text in
                     TextStatistics(text)
                 },
             ])

@@ -55,8 +55,8 @@ public struct Middleware: Sendable {
     let decide: @Sendable (MiddlewareSubject, MiddlewareContext) async throws -> Decision<MiddlewareSubject>
 
     private init<Value>(
-        _ name: String, _ stage: Stage, _ value: any WritableKeyPath<MiddlewareSubject, Value> & Sendable,
-        _ body: @escaping @Sendable (MiddlewareSubject, MiddlewareContext) async throws -> Decision<Value>
+        _ name: String, stage: Stage, value: any WritableKeyPath<MiddlewareSubject, Value> & Sendable,
+        body: @escaping @Sendable (MiddlewareSubject, MiddlewareContext) async throws -> Decision<Value>
     ) {
         self.name = name
         self.stage = stage
@@ -86,7 +86,7 @@ public struct Middleware: Sendable {
         _ name: String,
         _ body: @escaping @Sendable (MessageContent, MiddlewareContext) async throws -> Decision<MessageContent>
     ) -> Middleware {
-        Middleware(name, .input, \.content) { try await body($0.content, $1) }
+        Middleware(name, stage: .input, value: \.content) { try await body($0.content, $1) }
     }
 
     /// Returns middleware for each request to a model, including the requests that compact a conversation.
@@ -98,7 +98,7 @@ public struct Middleware: Sendable {
         _ name: String,
         _ body: @escaping @Sendable (ChatRequest, MiddlewareContext) async throws -> Decision<ChatRequest>
     ) -> Middleware {
-        Middleware(name, .modelRequest, \.request) { try await body($0.request, $1) }
+        Middleware(name, stage: .modelRequest, value: \.request) { try await body($0.request, $1) }
     }
 
     /// Returns middleware for each tool call, including handoffs and calls of other agents.
@@ -109,7 +109,7 @@ public struct Middleware: Sendable {
     public static func toolCall(
         _ name: String, _ body: @escaping @Sendable (ToolCall, MiddlewareContext) async throws -> Decision<String>
     ) -> Middleware {
-        Middleware(name, .toolCall, \.call.arguments) { try await body($0.call, $1) }
+        Middleware(name, stage: .toolCall, value: \.call.arguments) { try await body($0.call, $1) }
     }
 
     /// Returns middleware for the result of each tool call. The tool has already run.
@@ -122,7 +122,7 @@ public struct Middleware: Sendable {
         _ body:
             @escaping @Sendable (ToolCall, MessageContent, MiddlewareContext) async throws -> Decision<MessageContent>
     ) -> Middleware {
-        Middleware(name, .toolResult, \.content) { try await body($0.call, $0.content, $1) }
+        Middleware(name, stage: .toolResult, value: \.content) { try await body($0.call, $0.content, $1) }
     }
 
     /// Returns middleware for the text of each model response, including text that accompanies tool calls.
@@ -135,7 +135,7 @@ public struct Middleware: Sendable {
     public static func output(
         _ name: String, _ body: @escaping @Sendable (String, MiddlewareContext) async throws -> Decision<String>
     ) -> Middleware {
-        Middleware(name, .output, \.content.text) { try await body($0.content.text, $1) }
+        Middleware(name, stage: .output, value: \.content.text) { try await body($0.content.text, $1) }
     }
 }
 

@@ -60,11 +60,11 @@ package final class ModelCatalog: Sendable {
         } else if let chosen, let client = clients[chosen] {
             defaultModel = client
             reason = "model.\(chosen)"
-        } else if let chosen, let client = try ModelCatalog.shorthand(chosen, environment, http) {
+        } else if let chosen, let client = try ModelCatalog.shorthand(chosen, environment: environment, http: http) {
             defaultModel = client
             reason = "chosen by agent.model"
         } else {
-            let selection = try ModelCatalog.fromEnvironment(environment, selected, names, http)
+            let selection = try ModelCatalog.fromEnvironment(environment, selected: selected, names: names, http: http)
             defaultModel = selection.model
             reason = selection.reason
         }
@@ -78,7 +78,9 @@ package final class ModelCatalog: Sendable {
     /// - Throws: ``ModelError`` with `badConfiguration` if the provider needs a URL or a key that is not set.
     package func client(for reference: String) throws(ModelError) -> ModelClient? {
         if let known = clients.withLock({ $0[reference] }) { return known }
-        guard let client = try ModelCatalog.shorthand(reference, environment, http) else { return nil }
+        guard let client = try ModelCatalog.shorthand(reference, environment: environment, http: http) else {
+            return nil
+        }
         clients.withLock { $0[reference] = client }
         return client
     }
@@ -125,7 +127,7 @@ package final class ModelCatalog: Sendable {
     }
 
     private static func shorthand(
-        _ reference: String, _ environment: [String: String], _ http: HTTPClient
+        _ reference: String, environment: [String: String], http: HTTPClient
     ) throws(ModelError) -> ModelClient? {
         let parts = reference.split(separator: ":", maxSplits: 1).map(String.init)
         guard parts.count == 2, ProviderProfile.all.contains(where: { $0.name == parts[0] }) else { return nil }
@@ -152,7 +154,7 @@ package final class ModelCatalog: Sendable {
 
     /// Selects the default model from the variables that the SDKs of OpenAI and Anthropic use.
     private static func fromEnvironment(
-        _ environment: [String: String], _ selected: String?, _ names: [String], _ http: HTTPClient
+        _ environment: [String: String], selected: String?, names: [String], http: HTTPClient
     ) throws(ModelError) -> (model: any ChatCompletion, reason: String) {
         let prefix = serverVariables(in: environment, model: selected)
         let variable = ["\(prefix ?? "OPENAI")_MODEL", "OPENAI_MODEL"].first { environment[$0] != nil }

@@ -120,7 +120,8 @@ public final class ModelClient: ChatCompletion, EmbeddingModel {
             let failure: ModelError
             do {
                 var httpRequest = httpRequest(
-                    .object(members), to: "/embeddings", configuration.provider, isStreamed: false, attempts.timeLeft)
+                    body: .object(members), to: "/embeddings", profile: configuration.provider, isStreamed: false,
+                    timeLeft: attempts.timeLeft)
                 httpRequest.needsNewConnection = request.isSentOnce
                 return try Embeddings(response: await ResponseReader.document(of: httpRequest, http))
             } catch let error as ServerError {
@@ -162,7 +163,8 @@ public final class ModelClient: ChatCompletion, EmbeddingModel {
             let failure: ModelError
             do {
                 var httpRequest = httpRequest(
-                    sent, to: profile.api.format.path, profile, isStreamed: receive != nil, attempts.timeLeft)
+                    body: sent, to: profile.api.format.path, profile: profile, isStreamed: receive != nil,
+                    timeLeft: attempts.timeLeft)
                 httpRequest.needsNewConnection = request.isSentOnce
                 let response = try await reader.read(httpRequest, http).checked(requestedModel: model)
                 if !reader.hasDelivered { try await reader.deliver(response.message.chunks) }
@@ -216,7 +218,7 @@ public final class ModelClient: ChatCompletion, EmbeddingModel {
     }
 
     private func httpRequest(
-        _ body: JSONValue, to path: String, _ profile: ProviderProfile, isStreamed: Bool, _ timeLeft: Duration?
+        body: JSONValue, to path: String, profile: ProviderProfile, isStreamed: Bool, timeLeft: Duration?
     ) -> HTTPRequest {
         var headers = [
             "Content-Type": "application/json", "Accept": isStreamed ? "text/event-stream" : "application/json",

@@ -58,7 +58,7 @@ struct PartitionCheck {
         batchCount += 1
         byteCount += Int64(row.bytes.count)
         let place = "\(place), offset \(row.baseOffset)"
-        checkOrder(row, place, &report)
+        checkOrder(of: row, at: place, report: &report)
         previousLastOffset = max(previousLastOffset ?? row.lastOffset, row.lastOffset)
         let problem = row.bytes.withUnsafeBytes { Self.problem(of: row, $0, isCompacted: isCompacted(row)) }
         if let problem {
@@ -72,7 +72,7 @@ struct PartitionCheck {
 
     private func isCompacted(_ row: Row) -> Bool { row.lastOffset < partition.compactedOffset }
 
-    private func checkOrder(_ row: Row, _ place: String, _ report: inout BrokerCheckReport) {
+    private func checkOrder(of row: Row, at place: String, report: inout BrokerCheckReport) {
         guard row.lastOffset >= row.baseOffset else {
             return report.add(
                 place, "The batch ends at \(row.lastOffset), before its base offset.", nextStep: CheckAdvice.report)

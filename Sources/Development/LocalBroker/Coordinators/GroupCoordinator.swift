@@ -149,7 +149,7 @@ struct GroupCoordinator: Sendable {
         var directives: [GroupDirective] = []
         let errors = offsets.map { partition, offset in
             guard isMetadataWithinLimit(offset.metadata) else { return KafkaErrorCode.offsetMetadataTooLarge }
-            self.offsets.commit(groupID, partition, offset, directives: &directives)
+            self.offsets.commit(groupID: groupID, partition: partition, offset: offset, directives: &directives)
             return .none
         }
         return Decision(errors, directives)
@@ -168,7 +168,8 @@ struct GroupCoordinator: Sendable {
         var directives: [GroupDirective] = []
         let errors = offsets.map { partition, offset in
             guard isMetadataWithinLimit(offset.metadata) else { return KafkaErrorCode.offsetMetadataTooLarge }
-            self.offsets.addPending(groupID, producerID: producerID, partition, offset, directives: &directives)
+            self.offsets.addPending(
+                groupID: groupID, producerID: producerID, partition: partition, offset: offset, directives: &directives)
             return .none
         }
         return Decision(errors, directives)

@@ -24,14 +24,14 @@ struct GroupOffsets: Sendable {
     }
 
     mutating func commit(
-        _ groupID: String, _ partition: TopicPartition, _ offset: CommittedOffset, directives: inout [GroupDirective]
+        groupID: String, partition: TopicPartition, offset: CommittedOffset, directives: inout [GroupDirective]
     ) {
         committed[groupID, default: [:]][partition] = offset
         directives.append(.storeOffset(groupID: groupID, partition, offset))
     }
 
     mutating func addPending(
-        _ groupID: String, producerID: Int64, _ partition: TopicPartition, _ offset: CommittedOffset,
+        groupID: String, producerID: Int64, partition: TopicPartition, offset: CommittedOffset,
         directives: inout [GroupDirective]
     ) {
         pending[groupID, default: [:]][producerID, default: [:]][partition] = offset
@@ -49,7 +49,7 @@ struct GroupOffsets: Sendable {
         if outcome == .commit {
             for (partition, offset) in held.sorted(by: { $0.key < $1.key }) {
                 if let current = committed[groupID]?[partition], current.commitTime > offset.commitTime { continue }
-                commit(groupID, partition, offset, directives: &directives)
+                commit(groupID: groupID, partition: partition, offset: offset, directives: &directives)
             }
         }
         directives.append(.removePendingOffsets(producerID: producerID, groupID: groupID))

@@ -166,14 +166,14 @@ struct TransactionCoordinator: Sendable {
         transactionalID: String?, producer: ProducerIdentity, partition: TopicPartition
     ) -> KafkaErrorCode {
         guard let transactionalID else { return .invalidTransactionState }
-        return verify(transactionalID, producer) { $0.partitions.contains(partition) }
+        return verify(transactionalID, producer: producer) { $0.partitions.contains(partition) }
     }
 
     /// Checks whether the producer may commit this group's offsets in its transaction (TxnOffsetCommit).
     func verifyOffsetCommit(
         transactionalID: String, producer: ProducerIdentity, groupID: String
     ) -> KafkaErrorCode {
-        verify(transactionalID, producer) { $0.groups.contains(groupID) }
+        verify(transactionalID, producer: producer) { $0.groups.contains(groupID) }
     }
 
     /// Handles EndTxn. Repeating the outcome of the last transaction succeeds, so clients can retry the request.
@@ -326,7 +326,7 @@ extension TransactionCoordinator {
     }
 
     private func verify(
-        _ transactionalID: String, _ producer: ProducerIdentity, _ isPart: (TransactionRow) -> Bool
+        _ transactionalID: String, producer: ProducerIdentity, isPart: (TransactionRow) -> Bool
     ) -> KafkaErrorCode {
         guard let row = transactions[transactionalID], row.producerID == producer.producerID else {
             return .invalidProducerIDMapping

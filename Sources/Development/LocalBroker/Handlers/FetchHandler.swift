@@ -13,7 +13,7 @@ extension BrokerCore {
         }
         let plan = FetchPlan(request, core: self)
         if plan.isSatisfied(minimumBytes: Int(request.minimumBytes)) || request.maximumWaitMilliseconds <= 0 {
-            completeFetch(plan, request, context)
+            completeFetch(plan, request: request, context: context)
             return
         }
         let fetch = DelayedFetch(request, context, logs: plan.logs, core: self)
@@ -21,7 +21,7 @@ extension BrokerCore {
     }
 
     /// Sends the batches that the plan selects, after reading any that are not in memory from the database.
-    func completeFetch(_ plan: FetchPlan, _ request: FetchRequest, _ context: RequestContext) {
+    func completeFetch(_ plan: FetchPlan, request: FetchRequest, context: RequestContext) {
         let coldReads = plan.coldReads
         guard !coldReads.isEmpty else {
             send(plan, cold: [], context)
@@ -46,7 +46,7 @@ extension BrokerCore {
                 case .success where plan.abortedRemovals != removals || plan.wasTruncated:
                     // The batches may belong to aborted transactions that are no longer listed, or the first batches
                     // may have been deleted during the read. Plan the fetch again.
-                    core.completeFetch(FetchPlan(request, core: core), request, context)
+                    core.completeFetch(FetchPlan(request, core: core), request: request, context: context)
                 case .success(let batches): core.send(plan, cold: batches, context)
                 case .failure(let error):
                     core.logger.error("Failed to read record batches", metadata: ["error": "\(error)"])
@@ -294,13 +294,13 @@ final class DelayedFetch {
         let plan = FetchPlan(request, core: core)
         guard plan.isSatisfied(minimumBytes: Int(request.minimumBytes)) else { return }
         abandon()
-        core.completeFetch(plan, request, context)
+        core.completeFetch(plan, request: request, context: context)
     }
 
     private func finish() {
         guard !isDone else { return }
         abandon()
-        core.completeFetch(FetchPlan(request, core: core), request, context)
+        core.completeFetch(FetchPlan(request, core: core), request: request, context: context)
     }
 
     /// Stops waiting and unregisters the fetch, without sending a response.

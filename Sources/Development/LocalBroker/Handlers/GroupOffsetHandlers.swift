@@ -75,18 +75,21 @@ extension BrokerCore {
         var response = OffsetFetchResponse()
         if context.version < 8 {
             // Version 1 cannot encode null, so an empty list requests no topics.
-            response.topics = fetchOffsets(request.groupID, request.topics, request.requiresStable)
+            response.topics = fetchOffsets(
+                groupID: request.groupID, topics: request.topics, requiresStable: request.requiresStable)
         } else {
             response.groups = request.groups.removingDuplicates(by: \.groupID).map {
                 OffsetFetchGroupResult(
-                    groupID: $0.groupID, topics: fetchOffsets($0.groupID, $0.topics, request.requiresStable))
+                    groupID: $0.groupID,
+                    topics: fetchOffsets(groupID: $0.groupID, topics: $0.topics, requiresStable: request.requiresStable)
+                )
             }
         }
         committer.whenDurable { context.respond(response, sizeHint: 512) }
     }
 
     private func fetchOffsets(
-        _ groupID: String, _ topics: [OffsetFetchTopic]?, _ requiresStable: Bool
+        groupID: String, topics: [OffsetFetchTopic]?, requiresStable: Bool
     ) -> [OffsetFetchTopicResult] {
         let requested = topics?.flatMap { topic in
             topic.partitions.map { TopicPartition(topic: topic.name, partition: $0) }

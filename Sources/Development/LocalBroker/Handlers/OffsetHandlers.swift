@@ -42,13 +42,13 @@ extension BrokerCore {
         if lookups.isEmpty {
             context.respond(response)
         } else {
-            find(lookups, response, context)
+            find(lookups, response: response, context: context)
         }
     }
 
     private func find(
-        _ lookups: [(topic: Int, partition: Int, lookup: LogReader.TimestampLookup)], _ response: ListOffsetsResponse,
-        _ context: RequestContext
+        _ lookups: [(topic: Int, partition: Int, lookup: LogReader.TimestampLookup)], response: ListOffsetsResponse,
+        context: RequestContext
     ) {
         let bound = NIOLoopBound((self, context), eventLoop: eventLoop)
         let eventLoop = eventLoop

@@ -12,7 +12,8 @@ extension BrokerCore {
             var result = ProduceTopicResult(name: topic.name)
             result.partitions.reserveCapacity(topic.partitions.count)
             for partition in topic.partitions {
-                result.partitions.append(produce(partition, topic: topic.name, request, context.version, now))
+                result.partitions.append(
+                    produce(partition, topic: topic.name, request: request, version: context.version, now: now))
             }
             response.topics.append(result)
         }
@@ -25,7 +26,7 @@ extension BrokerCore {
     }
 
     private func produce(
-        _ partition: ProducePartition, topic name: String, _ request: ProduceRequest, _ version: Int16, _ now: Timestamp
+        _ partition: ProducePartition, topic name: String, request: ProduceRequest, version: Int16, now: Timestamp
     ) -> ProducePartitionResult {
         func rejected(_ error: KafkaErrorCode, _ message: String? = nil) -> ProducePartitionResult {
             metrics.rejectedBatches.increment()
@@ -51,7 +52,7 @@ extension BrokerCore {
         if batch.header.compressionType == 4, version < 7 { return rejected(.unsupportedCompressionType) }
         let header = batch.header
         if header.producerID >= 0 {
-            switch check(header, log, transactionalID: request.transactionalID, now) {
+            switch check(header, log: log, transactionalID: request.transactionalID, now: now) {
             case .append: break
             case .reject(let error): return rejected(error)
             case .duplicate(let baseOffset, let appendTime):
@@ -78,7 +79,7 @@ extension BrokerCore {
     }
 
     private func check(
-        _ header: RecordBatchHeader, _ log: PartitionLog, transactionalID: String?, _ now: Timestamp
+        _ header: RecordBatchHeader, log: PartitionLog, transactionalID: String?, now: Timestamp
     ) -> ProducerLedger.Verdict {
         guard let produced = ProducedBatch(header) else { return .append }
         let verdict = log.ledger.check(produced)

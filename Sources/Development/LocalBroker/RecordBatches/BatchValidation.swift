@@ -67,7 +67,7 @@ extension RecordBatch {
             throw InvalidBatch(error: .corruptMessage, message: "The batch has an incorrect checksum.")
         }
         try checkFields(header)
-        if !header.isCompressed { try checkRecords(bytes, header, requirements) }
+        if !header.isCompressed { try checkRecords(bytes, header: header, requirements: requirements) }
         return header
     }
 
@@ -98,7 +98,7 @@ extension RecordBatch {
     }
 
     private static func checkRecords(
-        _ bytes: UnsafeRawBufferPointer, _ header: RecordBatchHeader, _ requirements: Requirements
+        _ bytes: UnsafeRawBufferPointer, header: RecordBatchHeader, requirements: Requirements
     ) throws(InvalidBatch) {
         var reader = RecordReader(batch: bytes)
         for expected in 0..<header.recordCount {

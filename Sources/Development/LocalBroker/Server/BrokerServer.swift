@@ -45,8 +45,10 @@ final class BrokerServer: Sendable {
         }.get()
         let channel: any Channel
         do {
-            channel = try await bootstrap(core, configuration, eventLoop, logger)
-                .bind(host: configuration.host, port: configuration.port).get()
+            channel = try await bootstrap(
+                core: core, configuration: configuration, eventLoop: eventLoop, logger: logger
+            )
+            .bind(host: configuration.host, port: configuration.port).get()
         } catch {
             stop.request()
             throw OrchestraError(
@@ -65,8 +67,8 @@ final class BrokerServer: Sendable {
     }
 
     private static func bootstrap(
-        _ core: NIOLoopBound<BrokerCore>, _ configuration: LocalBrokerConfiguration, _ eventLoop: any EventLoop,
-        _ logger: Logger
+        core: NIOLoopBound<BrokerCore>, configuration: LocalBrokerConfiguration, eventLoop: any EventLoop,
+        logger: Logger
     ) -> ServerBootstrap {
         let maximumConnections = configuration.limits.maximumConnections
         return ServerBootstrap(group: eventLoop)

@@ -124,8 +124,8 @@ extension BrokerCore {
         for topic in catalog.byName.values {
             for log in topic.partitions where log.nextOffset > 0 {
                 expireProducers(log, idleSince: horizon)
-                plan.retentions += retention(log, topic.configuration, recordTime)
-                plan.compactions += compaction(log, topic.configuration, recordTime)
+                plan.retentions += retention(of: log, configuration: topic.configuration, now: recordTime)
+                plan.compactions += compaction(of: log, configuration: topic.configuration, now: recordTime)
             }
         }
         let lag = catalog.byName.values.map(\.configuration.maximumCompactionLagMilliseconds).min() ?? .max
@@ -157,7 +157,7 @@ extension BrokerCore {
         if log.ledger.producers.count != count { committer.append(nil, to: log) }
     }
 
-    private func retention(_ log: PartitionLog, _ configuration: TopicConfiguration, _ now: Int64) -> [Retention] {
+    private func retention(of log: PartitionLog, configuration: TopicConfiguration, now: Int64) -> [Retention] {
         let mayExpire =
             configuration.deletesOldBatches && max(log.logStartOffset, log.expiredOffset) < log.lastStableOffset
         let isTimeDue = mayExpire && now >= log.nextRetentionCheck
@@ -174,12 +174,12 @@ extension BrokerCore {
     }
 
     private func compaction(
-        _ log: PartitionLog, _ configuration: TopicConfiguration, _ now: Int64
+        of log: PartitionLog, configuration: TopicConfiguration, now: Int64
     ) -> [CompactionRound] {
         // Half of `max.compaction.lag.ms` remains for the records that `min.compaction.lag.ms` holds back.
         let isOverdue = now - log.forcedCompactionAt >= configuration.maximumCompactionLagMilliseconds / 2
         guard configuration.isCompacted, log.lastStableOffset > log.compactedOffset || log.nextDeleteHorizon != nil,
-            isOverdue || isCompactionDue(log, configuration, now)
+            isOverdue || isCompactionDue(for: log, configuration: configuration, now: now)
         else { return [] }
         if isOverdue { log.forcedCompactionAt = now }
         return [
@@ -195,7 +195,7 @@ extension BrokerCore {
         ]
     }
 
-    private func isCompactionDue(_ log: PartitionLog, _ configuration: TopicConfiguration, _ now: Int64) -> Bool {
+    private func isCompactionDue(for log: PartitionLog, configuration: TopicConfiguration, now: Int64) -> Bool {
         guard let clean = log.compactedBytes, let dirty = log.uncompactedBytes else { return true }
         if let horizon = log.nextDeleteHorizon, horizon <= now { return true }
         guard now >= log.nextCompactionCheck else { return false }

@@ -40,12 +40,14 @@ extension WriteOperation {
     /// Applies the change. Call this method inside a transaction.
     func apply(to database: Database) throws {
         switch self {
-        case .appendBatch(let partitionID, let batch): try Self.append(batch, partitionID, database)
-        case .ledger(let partitionID, let changes): try Self.apply(changes, partitionID, database)
+        case .appendBatch(let partitionID, let batch): try Self.append(batch, partitionID: partitionID, in: database)
+        case .ledger(let partitionID, let changes): try Self.apply(changes, partitionID: partitionID, in: database)
         case .createTopic(let topic): try Self.create(topic, database)
         case .createPartitions(let partitions): try Self.create(partitions, database)
-        case .deleteTopic(let id, let partitionIDs): try Self.deleteTopic(id, partitionIDs, database)
-        case .setTopicConfig(let topicID, let values): try Self.setConfig(topicID, values, database)
+        case .deleteTopic(let id, let partitionIDs):
+            try Self.deleteTopic(id: id, partitionIDs: partitionIDs, in: database)
+        case .setTopicConfig(let topicID, let values):
+            try Self.setConfig(topicID: topicID, values: values, in: database)
         case .setLogStart(let partitionID, let logStartOffset, let nextOffset):
             try database.run(
                 "UPDATE log_partition SET log_start_offset = ?, next_offset = ? WHERE id = ?",
@@ -57,7 +59,7 @@ extension WriteOperation {
 
     // MARK: Logs
 
-    private static func append(_ batch: RecordBatch, _ partitionID: Int64, _ database: Database) throws {
+    private static func append(_ batch: RecordBatch, partitionID: Int64, in database: Database) throws {
         try database.run(
             """
             INSERT INTO batch (partition_id, base_offset, last_offset, max_timestamp, size, attributes, producer_id,
@@ -71,7 +73,7 @@ extension WriteOperation {
     }
 
     private static func apply(
-        _ changes: ProducerLedger.Changes, _ partitionID: Int64, _ database: Database
+        _ changes: ProducerLedger.Changes, partitionID: Int64, in database: Database
     ) throws {
         for entry in changes.producers {
             try database.run(
@@ -110,7 +112,7 @@ extension WriteOperation {
         try database.run(
             "INSERT INTO topic (id, name, id_high, id_low) VALUES (?, CAST(? AS TEXT), ?, ?)",
             [topic.id, topic.name.sqlText, Int64(bitPattern: topic.topicID.high), Int64(bitPattern: topic.topicID.low)])
-        try setConfig(topic.id, topic.configuration, database)
+        try setConfig(topicID: topic.id, values: topic.configuration, in: database)
         try create(topic.partitions, database)
     }
 
@@ -122,7 +124,7 @@ extension WriteOperation {
         }
     }
 
-    private static func setConfig(_ topicID: Int64, _ values: [String: String], _ database: Database) throws {
+    private static func setConfig(topicID: Int64, values: [String: String], in database: Database) throws {
         try database.run("DELETE FROM topic_config WHERE topic_id = ?", [topicID])
         for (name, value) in values {
             try database.run(
@@ -131,7 +133,7 @@ extension WriteOperation {
         }
     }
 
-    private static func deleteTopic(_ id: Int64, _ partitionIDs: [Int64], _ database: Database) throws {
+    private static func deleteTopic(id: Int64, partitionIDs: [Int64], in database: Database) throws {
         for sql in [
             "DELETE FROM topic WHERE id = ?", "DELETE FROM topic_config WHERE topic_id = ?",
             "DELETE FROM log_partition WHERE topic_id = ?",

@@ -66,48 +66,48 @@ struct WireCodec {
 
     @inline(never)
     mutating func int8(_ value: inout Int8, since: Int16 = 0, until: Int16 = .max) throws(WireError) {
-        try integer(&value, since, until)
+        try integer(&value, since: since, until: until)
     }
 
     @inline(never)
     mutating func int16(_ value: inout Int16, since: Int16 = 0, until: Int16 = .max) throws(WireError) {
-        try integer(&value, since, until)
+        try integer(&value, since: since, until: until)
     }
 
     @inline(never)
     mutating func int32(_ value: inout Int32, since: Int16 = 0, until: Int16 = .max) throws(WireError) {
-        try integer(&value, since, until)
+        try integer(&value, since: since, until: until)
     }
 
     @inline(never)
     mutating func int64(_ value: inout Int64, since: Int16 = 0, until: Int16 = .max) throws(WireError) {
-        try integer(&value, since, until)
+        try integer(&value, since: since, until: until)
     }
 
     @inline(never)
     mutating func bool(_ value: inout Bool, since: Int16 = 0, until: Int16 = .max) throws(WireError) {
         var byte: Int8 = value ? 1 : 0
-        try integer(&byte, since, until)
+        try integer(&byte, since: since, until: until)
         if isReading, includes(since, until) { value = byte != 0 }
     }
 
     @inline(never)
     mutating func error(_ value: inout KafkaErrorCode, since: Int16 = 0, until: Int16 = .max) throws(WireError) {
         var code = value.rawValue
-        try integer(&code, since, until)
+        try integer(&code, since: since, until: until)
         if isReading, includes(since, until) { value = KafkaErrorCode(rawValue: code) }
     }
 
     @inline(never)
     mutating func topicID(_ value: inout TopicID, since: Int16 = 0, until: Int16 = .max) throws(WireError) {
-        try integer(&value.high, since, until)
-        try integer(&value.low, since, until)
+        try integer(&value.high, since: since, until: until)
+        try integer(&value.low, since: since, until: until)
     }
 
     private func includes(_ since: Int16, _ until: Int16) -> Bool { version >= since && version <= until }
 
     private mutating func integer<T: FixedWidthInteger>(
-        _ value: inout T, _ since: Int16, _ until: Int16
+        _ value: inout T, since: Int16, until: Int16
     ) throws(WireError) {
         guard includes(since, until) else { return }
         if isReading {
@@ -151,7 +151,7 @@ struct WireCodec {
                 length = try readCompactLength()
             } else {
                 var short: Int16 = 0
-                try integer(&short, 0, .max)
+                try integer(&short, since: 0, until: .max)
                 length = Int(short)
             }
             guard length >= 0 else {
@@ -342,7 +342,7 @@ struct WireCodec {
     private mutating func readLength() throws(WireError) -> Int {
         if isFlexible { return try readCompactLength() }
         var length: Int32 = 0
-        try integer(&length, 0, .max)
+        try integer(&length, since: 0, until: .max)
         return Int(length)
     }
 

@@ -73,9 +73,10 @@ public struct KnowledgeUpdate: Workflow {
             let total = batches.reduce(0) { $0 + $1.count }
             let completed = Mutex(0)
             try report(Progress(completed: 0, total: total, unit: "documents"), context)
-            _ = try await perform(.prepare, "prepare", context)
+            _ = try await perform(.prepare, step: "prepare", context: context)
             let reports = try await context.map(batches, concurrency: KnowledgeUpdate.concurrency) { index, batch in
-                let result = try await perform(.index(batch.documents), "index \(index + 1)", context).report
+                let result = try await perform(.index(batch.documents), step: "index \(index + 1)", context: context)
+                    .report
                 let count = completed.withLock { count in
                     count += batch.count
                     return count
@@ -83,15 +84,17 @@ public struct KnowledgeUpdate: Workflow {
                 try report(Progress(completed: count, total: total, unit: "documents"), context)
                 return result
             }
-            return reports.reduce(try await perform(.clean(removal), "clean up", context).report, +)
-        case .remove(let removal): return try await perform(.clean(removal), "remove", context).report
+            return reports.reduce(try await perform(.clean(removal), step: "clean up", context: context).report, +)
+        case .remove(let removal): return try await perform(.clean(removal), step: "remove", context: context).report
         case .reindex: return try await reindex(context)
-        case .delete: return try await perform(.delete, "delete", context).report
+        case .delete: return try await perform(.delete, step: "delete", context: context).report
         }
     }
 
     private func reindex(_ context: WorkflowContext) async throws -> Report {
-        guard let target = try await perform(.prepareCopy, "prepare", context).target else { return Report() }
+        guard let target = try await perform(.prepareCopy, step: "prepare", context: context).target else {
+            return Report()
+        }
         var result: Report = Report()
         var cursor: String? = nil
         var page: Int = 0
@@ -100,11 +103,11 @@ public struct KnowledgeUpdate: Workflow {
                 Progress(completed: result.chunks, total: max(target.chunkCount, result.chunks), unit: "chunks"),
                 context)
             page += 1
-            let outcome = try await perform(.copy(to: target, after: cursor), "index \(page)", context)
+            let outcome = try await perform(.copy(to: target, after: cursor), step: "index \(page)", context: context)
             result = result + outcome.report
             cursor = outcome.next
         } while cursor != nil
-        _ = try await perform(.activate(target), "switch", context)
+        _ = try await perform(.activate(target), step: "switch", context: context)
         return result
     }
 
@@ -114,7 +117,7 @@ public struct KnowledgeUpdate: Workflow {
     }
 
     private func perform(
-        _ action: KnowledgeIndexer.Action, _ step: String, _ context: WorkflowContext
+        _ action: KnowledgeIndexer.Action, step: String, context: WorkflowContext
     ) async throws -> KnowledgeIndexer.Outcome {
         try await context.executeActivity(
             KnowledgeIndexer.activity, .init(collection: collection, action: action, budget: budget), step: step,

@@ -241,7 +241,7 @@ struct MemoryBank: ErasableGrain, Codable, BuiltInGrain {
         let summary = Summary(
             digest: MemoryBank.digest(of: memory.text), createdAt: memory.createdAt.millisecondsSinceEpoch,
             isEmbedded: record.vector == nil ? nil : true, sources: sources)
-        guard try log.put(record, id: memory.id, summary, &turn) else { throw MemoryBank.full }
+        guard try log.put(record, id: memory.id, summary: summary, turn: &turn) else { throw MemoryBank.full }
         profile.removeAll { $0.id == memory.id }
         if memory.isInProfile { profile.append(Fact(id: memory.id, text: memory.text)) }
         while profile.reduce(0, { $0 + $1.text.utf8.count + 20 }) > MemoryBank.maximumProfileSize {
@@ -259,7 +259,7 @@ struct MemoryBank: ErasableGrain, Codable, BuiltInGrain {
             else { continue }
             record.vector = item.vector
             summary.isEmbedded = true
-            guard try log.put(record, id: item.id, summary, &turn) else { throw MemoryBank.full }
+            guard try log.put(record, id: item.id, summary: summary, turn: &turn) else { throw MemoryBank.full }
         }
     }
 

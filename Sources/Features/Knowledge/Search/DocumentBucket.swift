@@ -37,7 +37,7 @@ struct DocumentBucket: Grain, Codable, BuiltInGrain {
         Command(Write.self) { bucket, write, turn in
             for document in write.documents {
                 let summary = Summary(version: document.version, chunkCount: document.chunks.count)
-                guard try bucket.log.put(document, id: document.id, summary, &turn) else {
+                guard try bucket.log.put(document, id: document.id, summary: summary, turn: &turn) else {
                     throw OrchestraError(
                         .quotaExceeded, "The collection is too large for the embedded vector store.",
                         nextStep: "Split the collection, or use PostgresVectorStore.")

@@ -41,7 +41,7 @@ struct RecordLog<Record: Codable & Sendable, Summary: Codable & Sendable>: Codab
     /// Stores a record, unless the records would exceed their maximum size.
     ///
     /// - Returns: Whether the record was stored.
-    mutating func put(_ record: Record, id: String, _ summary: Summary, _ turn: inout Turn) throws -> Bool {
+    mutating func put(_ record: Record, id: String, summary: Summary, turn: inout Turn) throws -> Bool {
         let bytes = try MessageCoding.encode(record)
         guard size - (slot(id)?.size ?? 0) + bytes.count <= RecordLog.maximumSize else { return false }
         try remove(id, &turn)

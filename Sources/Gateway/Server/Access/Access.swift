@@ -62,8 +62,8 @@ package final class Access: Sendable {
     func check(_ principal: Principal, has scope: AccessScope, or alternatives: [AccessScope]) throws(Problem) {
         guard !principal.scopes.isDisjoint(with: alternatives + [scope]) else {
             var problem = Problem(
-                .forbidden, "forbidden",
-                "The key \"\(principal.caller.user ?? "")\" does not have the scope \(scope.rawValue).",
+                .forbidden, code: "forbidden",
+                detail: "The key \"\(principal.caller.user ?? "")\" does not have the scope \(scope.rawValue).",
                 nextStep: "Use a key that was created with --scopes \(scope.rawValue).")
             problem.challenge = "Bearer realm=\"orchestra\", error=\"insufficient_scope\", scope=\"\(scope.rawValue)\""
             throw problem
@@ -76,7 +76,7 @@ package final class Access: Sendable {
     func checkRate(of principal: String) throws(Problem) {
         guard let rate, !rate.admits(principal) else { return }
         throw Problem(
-            .tooManyRequests, "overloaded", "The request exceeds this gateway's per-caller rate limit.",
+            .tooManyRequests, code: "overloaded", detail: "The request exceeds this gateway's per-caller rate limit.",
             nextStep: "Send fewer requests per second.", retryAfter: 1)
     }
 
@@ -100,7 +100,8 @@ package final class Access: Sendable {
         }
         guard case .known(let keys) = keys.withLock({ $0 }) else {
             throw Problem(
-                .serviceUnavailable, "unavailable", "This gateway has not loaded the cluster's API keys yet.",
+                .serviceUnavailable, code: "unavailable",
+                detail: "This gateway has not loaded the cluster's API keys yet.",
                 nextStep: "Retry in a second.", retryAfter: 1)
         }
         guard let id = AccessKey.id(in: text), let key = keys[id],
@@ -123,7 +124,7 @@ package final class Access: Sendable {
         _ detail: String, challenge: String = "Bearer realm=\"orchestra\", error=\"invalid_token\""
     ) -> Problem {
         var problem = Problem(
-            .unauthorized, "unauthorized", detail,
+            .unauthorized, code: "unauthorized", detail: detail,
             nextStep: "Send the header `Authorization: Bearer KEY`. Ask the cluster's operator for a key.")
         problem.challenge = challenge
         return problem

@@ -51,7 +51,7 @@ struct AuditLog: Sendable {
     init(_ logger: Logger) { self.logger = logger }
 
     /// Returns the entry for a request, or `nil` if the request only reads or its caller is anonymous.
-    func entry(_ endpoint: Endpoint, _ request: Request, _ context: Routes.Context) -> Entry? {
+    func entry(for endpoint: Endpoint, request: Request, context: Routes.Context) -> Entry? {
         guard context.caller.user != nil, request.method != .get, request.method != .head else { return nil }
         return Entry(
             logger, action: endpoint.name, caller: context.caller,
@@ -59,7 +59,7 @@ struct AuditLog: Sendable {
     }
 
     /// Logs a rejected request, at most once a minute for each address and error code.
-    func logRejection(_ problem: Problem, _ endpoint: Endpoint, _ context: Routes.Context) {
+    func logRejection(_ problem: Problem, endpoint: Endpoint, context: Routes.Context) {
         guard let suppressed = rejections.admit("\(context.peer) \(problem.code)", now: .now) else { return }
         logger.warning(
             "Rejected a request to \(endpoint.name)",

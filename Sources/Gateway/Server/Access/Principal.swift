@@ -85,15 +85,17 @@ struct Principal: Sendable {
         let key = tenant.key(name)
         guard key != tenant.key("") else {
             throw Problem(
-                .badRequest, "invalidArgument", "The id or key is empty.",
+                .badRequest, code: "invalidArgument", detail: "The id or key is empty.",
                 nextStep: "Use 1 to \(GrainID.maximumKeyLength) bytes of UTF-8 without NUL.")
         }
         guard readableTenant?.owns(key) ?? true else {
-            throw Problem(.notFound, "notFound", "\"\(name.prefix(100))\" was not found.", nextStep: "Check the id.")
+            throw Problem(
+                .notFound, code: "notFound", detail: "\"\(name.prefix(100))\" was not found.", nextStep: "Check the id."
+            )
         }
         guard !isChange || tenant.owns(key) || scopes.contains(.operateCluster) else {
             throw Problem(
-                .forbidden, "forbidden", "Changes in another tenant need the scope cluster:operate.",
+                .forbidden, code: "forbidden", detail: "Changes in another tenant need the scope cluster:operate.",
                 nextStep: "Use a key of that tenant, or one with cluster:operate.")
         }
         return key

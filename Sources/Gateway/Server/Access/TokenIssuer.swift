@@ -52,7 +52,8 @@ package final class TokenIssuer: Sendable {
         guard let claims = await verify(token) else {
             guard state.withLock({ $0.keys != nil }) else {
                 throw Problem(
-                    .serviceUnavailable, "unavailable", "This gateway has not loaded the token issuer's keys yet.",
+                    .serviceUnavailable, code: "unavailable",
+                    detail: "This gateway has not loaded the token issuer's keys yet.",
                     nextStep: "Retry in a few seconds.", retryAfter: 5)
             }
             throw Access.unauthorized("The token's signature does not match any of the issuer's keys.")

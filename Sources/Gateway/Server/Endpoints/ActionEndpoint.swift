@@ -16,9 +16,9 @@ struct ActionEndpoint: Sendable {
     func signal(_ request: Request, _ context: Routes.Context) async throws -> Response {
         let id = try context.workflowID(isChange: true)
         guard let name = context.parameters.get("name")?.percentDecoded, DeliverSignal.isName(name) else {
-            throw Problem(.badRequest, "invalidArgument", "The signal name must be 1 to 200 bytes long.")
+            throw Problem(.badRequest, code: "invalidArgument", detail: "The signal name must be 1 to 200 bytes long.")
         }
-        return try await bodies.json(request, context, mayBeLarge: true) { body in
+        return try await bodies.json(request, context: context, mayBeLarge: true) { body in
             let text = Payload(body ?? .string(""))
             try limits.check(largeInputSize: text.text.utf8.count)
             let stored = try await calls.cluster.blobs(of: id).offload(text)
@@ -34,7 +34,7 @@ struct ActionEndpoint: Sendable {
         let calls = calls.from(context)
         let key = try request.idempotencyKey()
         let members = ["workflow", "input", "signal", "value"]
-        return try await bodies.members(members, request, context, mayBeLarge: true) { body in
+        return try await bodies.members(members, of: request, context: context, mayBeLarge: true) { body in
             guard let name = try body.text("workflow"), let input = body["input"].map({ Payload($0) }),
                 let signal = try body.text("signal")
             else {
@@ -75,7 +75,8 @@ struct ActionEndpoint: Sendable {
         }
         guard let json else {
             throw Problem(
-                .notFound, "notFound", "The workflow has not set the query value \"\(name.prefix(100))\".",
+                .notFound, code: "notFound",
+                detail: "The workflow has not set the query value \"\(name.prefix(100))\".",
                 nextStep: "Check the name, or ask again when the workflow has progressed.")
         }
         return .json(.ok, text: Array(json.utf8))
@@ -88,7 +89,7 @@ struct ActionEndpoint: Sendable {
         let id = try context.workflowID(isChange: true)
         let (workflow, step) = try ApprovalRequest.parse(id: id)
         context.audit?.note(workflow: workflow, ["approval": id])
-        return try await bodies.members(["decision", "note", "edited", "by"], request, context) { body in
+        return try await bodies.members(["decision", "note", "edited", "by"], of: request, context: context) { body in
             let decision = try ActionEndpoint.approval(body)
             context.audit?.note([
                 "decision": decision.isApproved ? "approve" : "reject", "edited": "\(decision.edited != nil)",
@@ -108,7 +109,7 @@ struct ActionEndpoint: Sendable {
     func resume(_ request: Request, _ context: Routes.Context) async throws -> Response {
         let id = try context.workflowID(isChange: true)
         let calls = calls.from(context)
-        return try await bodies.members([], request, context) { _ in
+        return try await bodies.members([], of: request, context: context) { _ in
             let reply = try await calls.send(ResumeWorkflow(), to: id, timeout: limits.callTimeout * 2)
             return .json(.ok, try await calls.answer(for: context.principal, reply, timeout: limits.callTimeout))
         }
@@ -118,10 +119,10 @@ struct ActionEndpoint: Sendable {
     func reset(_ request: Request, _ context: Routes.Context) async throws -> Response {
         let id = try context.workflowID(isChange: true)
         let calls = calls.from(context)
-        return try await bodies.members(["to"], request, context) { body in
+        return try await bodies.members(["to"], of: request, context: context) { body in
             guard let step = try body.text("to") else {
                 throw Problem(
-                    .badRequest, "invalidArgument", "The member \"to\" is missing.",
+                    .badRequest, code: "invalidArgument", detail: "The member \"to\" is missing.",
                     nextStep: "Set it to the name of the first step to repeat.")
             }
             context.audit?.note(["step": step])
@@ -135,10 +136,11 @@ struct ActionEndpoint: Sendable {
     func fork(_ request: Request, _ context: Routes.Context) async throws -> Response {
         let original = try context.workflowID(isChange: true)
         let calls = calls.from(context)
-        return try await bodies.members(["from", "input", "id"], request, context, mayBeLarge: true) { body in
+        return try await bodies.members(["from", "input", "id"], of: request, context: context, mayBeLarge: true) {
+            body in
             guard let step = try body.text("from") else {
                 throw Problem(
-                    .badRequest, "invalidArgument", "The member \"from\" is missing.",
+                    .badRequest, code: "invalidArgument", detail: "The member \"from\" is missing.",
                     nextStep: "Set it to the name of the first step that the new workflow should run.")
             }
             let id = try body.text("id").map { name throws(Problem) in try context.principal.key(name, isChange: true) }
@@ -163,7 +165,7 @@ struct ActionEndpoint: Sendable {
     static func approval(_ body: [String: JSONValue]) throws(Problem) -> Approval {
         guard let decision = try body.text("decision"), ["approve", "reject"].contains(decision) else {
             throw Problem(
-                .badRequest, "invalidArgument", "The member \"decision\" is missing or invalid.",
+                .badRequest, code: "invalidArgument", detail: "The member \"decision\" is missing or invalid.",
                 nextStep:
                     #"Set "decision" to "approve" or "reject". The strings "note", "edited" and "by" are optional."#
             )

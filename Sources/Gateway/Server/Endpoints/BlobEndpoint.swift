@@ -18,7 +18,7 @@ struct BlobEndpoint: Sendable {
         let type = request.headers[.contentType]?.prefix { $0 != ";" }.lowercased().trimmingWhiteSpace() ?? ""
         guard !type.hasPrefix("multipart/") else {
             throw Problem(
-                .unsupportedMediaType, "unsupportedMediaType", "Multipart uploads are not supported.",
+                .unsupportedMediaType, code: "unsupportedMediaType", detail: "Multipart uploads are not supported.",
                 nextStep: "Send the file as the body, for example with curl --data-binary @FILE.")
         }
         // curl sends the type of a form unless it is given another one.
@@ -26,7 +26,7 @@ struct BlobEndpoint: Sendable {
         let mediaType = isKnown ? type : "application/octet-stream"
         let name = request.uri.queryParameters["name"].map { String($0).truncated(toBytes: 500) }
         let blobs = calls.from(context).cluster.blobs(of: try context.principal.key("blob", isChange: true))
-        return try await bodies.readLarge(request, context) { body in
+        return try await bodies.readLarge(request, context: context) { body in
             let id = try await blobs.write(
                 Array(body.readableBytesView), mediaType: mediaType, name: name, salt: context.caller.ownerID ?? "")
             var response = Response.json(

@@ -29,7 +29,7 @@ struct ClusterEndpoint: Sendable {
     func serve(_ answer: ResponseCache?) -> Routes.Handler {
         { _, _ in
             guard let answer else {
-                throw Problem(.notFound, "notFound", "This gateway is not a member of a cluster.")
+                throw Problem(.notFound, code: "notFound", detail: "This gateway is not a member of a cluster.")
             }
             return .encoded(.ok, ByteBuffer(bytes: try await answer.get().bytes))
         }
@@ -55,7 +55,7 @@ struct ClusterEndpoint: Sendable {
             try JSONValue(parsing: known)["members"]?.arrayValue?.contains(where: { $0["id"]?.stringValue == id })
                 == true
         else {
-            throw Problem(.notFound, "notFound", "The member \"\(id)\" was not found.")
+            throw Problem(.notFound, code: "notFound", detail: "The member \"\(id)\" was not found.")
         }
         killProcess(id)
         return .json(.accepted, ["id": .string(id), "status": "killed"])
@@ -67,11 +67,11 @@ struct ClusterEndpoint: Sendable {
             let offset = context.parameters.get("offset").flatMap({ Int64($0) }), offset >= 0, let kafka
         else {
             throw Problem(
-                .notFound, "notFound", "There is no dead letter at this partition and offset.",
+                .notFound, code: "notFound", detail: "There is no dead letter at this partition and offset.",
                 nextStep: "GET /v1/dead-letters lists recent dead letters with their partitions and offsets.")
         }
         if let reason = clusterProblem() {
-            var problem = Problem(.serviceUnavailable, "unavailable", reason, retryAfter: 5)
+            var problem = Problem(.serviceUnavailable, code: "unavailable", detail: reason, retryAfter: 5)
             problem.isInternal = true
             throw problem
         }
@@ -80,7 +80,7 @@ struct ClusterEndpoint: Sendable {
 
     func metrics(_ request: Request, _ context: Routes.Context) throws(Problem) -> Response {
         guard let page = metricsPage else {
-            throw Problem(.notFound, "notFound", "This gateway does not serve metrics.")
+            throw Problem(.notFound, code: "notFound", detail: "This gateway does not serve metrics.")
         }
         return .encoded(.ok, ByteBuffer(string: page.text()), contentType: page.contentType)
     }
@@ -91,10 +91,11 @@ struct ClusterEndpoint: Sendable {
         let missing = Task.isShuttingDownGracefully ? ["this gateway is shutting down"] : unavailableReasons()
         guard !missing.isEmpty else { return .json(.ok, ["status": "ready"]) }
         guard revealsUnavailableReasons else {
-            throw Problem(.serviceUnavailable, "unavailable", "The gateway is not ready.", retryAfter: 1)
+            throw Problem(.serviceUnavailable, code: "unavailable", detail: "The gateway is not ready.", retryAfter: 1)
         }
         var problem = Problem(
-            .serviceUnavailable, "unavailable", "The gateway is not ready: \(missing.joined(separator: "; "))",
+            .serviceUnavailable, code: "unavailable",
+            detail: "The gateway is not ready: \(missing.joined(separator: "; "))",
             retryAfter: 1)
         problem.members = [("missing", .array(missing.map(JSONValue.string)))]
         throw problem

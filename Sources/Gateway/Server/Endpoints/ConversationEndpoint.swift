@@ -36,7 +36,8 @@ struct ConversationEndpoint: Sendable {
             in: id, includesReasoning: request.uri.queryParameters["reasoning"] == "true",
             largeMessageBytes: admission.limits.maximumBodySize)
         guard !messages.isEmpty else {
-            throw Problem(.notFound, "notFound", "The conversation \"\(id.prefix(100))\" has no messages.")
+            throw Problem(
+                .notFound, code: "notFound", detail: "The conversation \"\(id.prefix(100))\" has no messages.")
         }
         return .json(
             .ok,
@@ -62,13 +63,14 @@ struct ConversationEndpoint: Sendable {
         let id = try context.workflowID(isChange: true)
         let calls = calls.from(context)
         let members = ["agent", "text", "attachments", "message", "ifBusy", "reasoning"]
-        let (conversation, message) = try await bodies.members(members, request, context, mayBeLarge: true) { body in
+        let (conversation, message) = try await bodies.members(members, of: request, context: context, mayBeLarge: true)
+        { body in
             let attachments = try ConversationEndpoint.attachments(body["attachments"] ?? [])
             guard let agent = try body.text("agent"), let text = try body.text("text"),
                 !text.isEmpty || !attachments.isEmpty
             else {
                 throw Problem(
-                    .badRequest, "invalidArgument", "\"agent\" or \"text\" is missing or empty.",
+                    .badRequest, code: "invalidArgument", detail: "\"agent\" or \"text\" is missing or empty.",
                     nextStep: #"Send {"agent": "the agent's name", "text": "your message"}."#)
             }
             let includesReasoning = try body.boolean("reasoning") ?? false
@@ -88,7 +90,7 @@ struct ConversationEndpoint: Sendable {
             return (try await calls.cluster.conversation(id, with: name), message)
         }
         return try WorkStream<Update> { emit in
-            let end = await answer(conversation, message) { emit(ConversationEndpoint.update($0)) }
+            let end = await answer(in: conversation, to: message) { emit(ConversationEndpoint.update($0)) }
             if let end { emit(end) }
         } write: { update, writer in
             try await writer.send(data: update.data.jsonText, named: update.name)
@@ -116,7 +118,7 @@ struct ConversationEndpoint: Sendable {
                 return try MessageCoding.decode(Attachment.self, from: element.jsonBytes[...])
             } catch {
                 throw Problem(
-                    .unprocessableContent, "invalidArgument", error.message,
+                    .unprocessableContent, code: "invalidArgument", detail: error.message,
                     nextStep: #"Send a blob's id, or an object with "id", "url" or base64 "data"."#)
             }
         }
@@ -127,8 +129,8 @@ struct ConversationEndpoint: Sendable {
     /// - Returns: `nil` if this gateway is shutting down. The agent continues, and the client can get the answer by
     ///   sending the same message again.
     private func answer(
-        _ conversation: ConversationReference, _ message: Message,
-        _ onEvent: @escaping @Sendable (ConversationEvent) -> Void
+        in conversation: ConversationReference, to message: Message,
+        onEvent: @escaping @Sendable (ConversationEvent) -> Void
     ) async -> Update? {
         do {
             let (text, usage) = try await cancelWhenGracefulShutdown {

@@ -18,18 +18,19 @@ struct EvaluationEndpoint: Sendable {
         routes.post(
             "/v1/evaluations",
             Endpoint(
-                "evaluate", "Starts a workflow that answers recorded messages again without running tools.",
+                "evaluate", summary: "Starts a workflow that answers recorded messages again without running tools.",
                 for: .manageWorkflows, body: .reference("Evaluation"), status: .accepted,
-                answer: .reference("Operation")), start)
+                answer: .reference("Operation")), handler: start)
         routes.get(
             "/v1/evaluations/{id}",
             Endpoint(
-                "evaluation", "Returns an evaluation's progress and its report.", for: .readWorkflows,
-                or: [.manageWorkflows], answer: ["type": "object"]), show)
+                "evaluation", summary: "Returns an evaluation's progress and its report.", for: .readWorkflows,
+                or: [.manageWorkflows], answer: ["type": "object"]), handler: show)
         routes.get(
             "/v1/workflows/{id}/fixture",
             Endpoint(
-                "fixture", "Exports a workflow or a conversation as a fixture for tests.", for: .manageWorkflows,
+                "fixture", summary: "Exports a workflow or a conversation as a fixture for tests.",
+                for: .manageWorkflows,
                 answer: ["type": "object"])
         ) { _, context in
             let id = try context.workflowID(isChange: false)
@@ -42,7 +43,7 @@ struct EvaluationEndpoint: Sendable {
 
     private func start(_ request: Request, _ context: Routes.Context) async throws -> Response {
         let members = APISchemas.evaluationMembers.map(\.0)
-        return try await bodies.members(members, request, context, mayBeLarge: true) { body in
+        return try await bodies.members(members, of: request, context: context, mayBeLarge: true) { body in
             let cluster = services.calls.cluster.acting(as: context.caller, in: context.principal.tenant)
             var evaluation = try EvaluationEndpoint.evaluation(body)
             let last = try body.decode(Int?.self, "last") ?? Evaluation.defaultConversationCount
@@ -91,7 +92,8 @@ struct EvaluationEndpoint: Sendable {
         return try await bodies.admit(context) {
             let status = try await evaluation.status()
             guard status.workflow == Evaluation.name else {
-                throw Problem(.notFound, "notFound", "The workflow \"\(id.prefix(100))\" is not an evaluation.")
+                throw Problem(
+                    .notFound, code: "notFound", detail: "The workflow \"\(id.prefix(100))\" is not an evaluation.")
             }
             var body = ListEndpoint.summary(of: status)
             body.set("progress", try await evaluation.query("progress", as: JSONValue.self) ?? .null)
@@ -105,16 +107,17 @@ struct EvaluationEndpoint: Sendable {
 extension APISchemas {
     fileprivate static var evaluationMembers: [(String, JSONValue)] {
         func list(_ items: JSONValue) -> JSONValue { ["type": ["array", "null"], "items": items] }
-        func number(_ type: JSONValue, _ minimum: JSONValue, _ maximum: JSONValue) -> JSONValue {
+        func number(_ type: JSONValue, minimum: JSONValue, maximum: JSONValue) -> JSONValue {
             ["type": [type, "null"], "minimum": minimum, "maximum": maximum]
         }
         return [
             ("agent", text), ("conversations", list(text)),
-            ("last", number("integer", 1, .integer(Evaluation.maximumCases))),
+            ("last", number("integer", minimum: 1, maximum: .integer(Evaluation.maximumCases))),
             ("cases", list(object([("agent", text), ("input", text)], required: ["agent", "input"]))),
             ("instructions", textOrNull), ("model", textOrNull), ("candidate", textOrNull), ("input", textOrNull),
             ("scorers", list(text)), ("rubric", textOrNull), ("judgeModel", textOrNull),
-            ("budget", number("number", 0.000001, 1_000_000_000)), ("concurrency", number("integer", 1, 100)),
+            ("budget", number("number", minimum: 0.000001, maximum: 1_000_000_000)),
+            ("concurrency", number("integer", minimum: 1, maximum: 100)),
         ]
     }
 

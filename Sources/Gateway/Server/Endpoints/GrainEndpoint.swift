@@ -30,7 +30,7 @@ struct GrainEndpoint: Sendable {
         let (id, methods) = try grain(context, method: name)
         guard let kind = methods[name] else {
             throw Problem(
-                .notFound, "notFound", "The grain type \(id.type) has no command or query \"\(name)\".",
+                .notFound, code: "notFound", detail: "The grain type \(id.type) has no command or query \"\(name)\".",
                 nextStep: "Use one of: \(methods.keys.sorted().joined(separator: ", ")).")
         }
         context.audit?.note(["grain": id.description, "method": name])
@@ -38,7 +38,7 @@ struct GrainEndpoint: Sendable {
         let key = try request.idempotencyKey().map { key in
             context.caller.isRestricted ? WorkflowIdentity.id(forKey: key, of: context.caller) : key
         }
-        return try await bodies.json(request, context) { body in
+        return try await bodies.json(request, context: context) { body in
             var call = GrainCallRequest(
                 requestID: key ?? GeneratedRequestID.make(for: limits.callTimeout * 2), grain: id, kind: kind,
                 method: name, payload: (body ?? .object([])).jsonBytes[...], timeLeft: limits.callTimeout * 2)
@@ -54,7 +54,7 @@ struct GrainEndpoint: Sendable {
         let name = context.parameters.get("type")?.percentDecoded ?? ""
         guard let (type, methods) = methods.first(where: { $0.key.name == name }) else {
             throw Problem(
-                .notFound, "notFound", "This application has no grain type \"\(name)\".",
+                .notFound, code: "notFound", detail: "This application has no grain type \"\(name)\".",
                 nextStep: "Use one of: \(methods.keys.map(\.name).sorted().joined(separator: ", ")).")
         }
         let key = try context.principal.key(

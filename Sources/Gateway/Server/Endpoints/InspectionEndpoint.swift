@@ -24,44 +24,46 @@ struct InspectionEndpoint: Sendable {
         routes.get(
             "/v1/conversations",
             Endpoint(
-                "conversations", "Lists conversations, newest first.", for: .readWorkflows, or: GatewayAPI.readers,
-                [
+                "conversations", summary: "Lists conversations, newest first.", for: .readWorkflows,
+                or: GatewayAPI.readers,
+                parameters: [
                     .text("agent", "Filters by the agent's name.", pattern: "^[A-Za-z0-9._-]{1,100}$"),
                     .text("owner", "Filters by the name of the user who started the conversation."),
                     .text("text", "Filters by a part of the first message, the user's name or the id."),
                     .text("after", "The `next` cursor of the previous page.", pattern: GatewayAPI.cursor),
                     .number("limit", "The page size.", in: 1...200, default: 50),
-                ], answer: object), conversations)
+                ], answer: object), handler: conversations)
         routes.get(
             "/v1/workflows/{id}/model-calls",
             Endpoint(
-                "modelCalls", "Lists a conversation's model requests with their tokens, cost and duration.",
-                for: .readWorkflows, or: GatewayAPI.readers, answer: object), modelCalls)
+                "modelCalls", summary: "Lists a conversation's model requests with their tokens, cost and duration.",
+                for: .readWorkflows, or: GatewayAPI.readers, answer: object), handler: modelCalls)
         routes.get(
             "/v1/workflows/{id}/model-calls/{index}",
             Endpoint(
-                "modelCall", "Returns the instructions, messages and response of one model request.",
-                for: .manageWorkflows, answer: object), modelCall)
+                "modelCall", summary: "Returns the instructions, messages and response of one model request.",
+                for: .manageWorkflows, answer: object), handler: modelCall)
         routes.get(
             "/v1/workflows/{id}/inputs",
             Endpoint(
-                "inputs", "Returns the input of a workflow and of its steps.", for: .manageWorkflows, answer: object),
-            inputs)
+                "inputs", summary: "Returns the input of a workflow and of its steps.", for: .manageWorkflows,
+                answer: object),
+            handler: inputs)
         routes.get(
             "/v1/cluster/statistics",
             Endpoint(
-                "statistics", "Returns the workers' tasks, tokens and cost for each of the last 60 minutes.",
-                for: .readCluster, answer: object), statistics)
+                "statistics", summary: "Returns the workers' tasks, tokens and cost for each of the last 60 minutes.",
+                for: .readCluster, answer: object), handler: statistics)
         let texts: JSONValue = [
             "type": "array", "items": APISchemas.text, "maxItems": .integer(InspectionEndpoint.maximumMarkdownTexts),
         ]
         routes.post(
             "/v1/markdown",
             Endpoint(
-                "markdown", "Parses Markdown texts into trees that are safe to show.", for: .readWorkflows,
+                "markdown", summary: "Parses Markdown texts into trees that are safe to show.", for: .readWorkflows,
                 or: GatewayAPI.readers,
                 body: APISchemas.object([("texts", texts)], required: ["texts"], isClosed: true),
-                answer: object), markdown)
+                answer: object), handler: markdown)
     }
 
     private func conversations(_ request: Request, _ context: Routes.Context) async throws -> Response {
@@ -132,7 +134,7 @@ struct InspectionEndpoint: Sendable {
         }
         guard let index = Int(try context.pathParameter("index")), let exchange = transcript.exchange(at: index) else {
             throw Problem(
-                .notFound, "notFound", "The conversation has no model request with this index.",
+                .notFound, code: "notFound", detail: "The conversation has no model request with this index.",
                 nextStep: "Use an index from the list of model calls.")
         }
         return .json(
@@ -175,7 +177,7 @@ struct InspectionEndpoint: Sendable {
     }
 
     private func markdown(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        try await bodies.members(["texts"], request, context) { body in
+        try await bodies.members(["texts"], of: request, context: context) { body in
             let limit = InspectionEndpoint.maximumMarkdownTexts
             guard let values = body["texts"]?.arrayValue, values.count <= limit,
                 values.allSatisfy({ $0.stringValue != nil })

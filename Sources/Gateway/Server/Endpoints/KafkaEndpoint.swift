@@ -31,13 +31,13 @@ struct KafkaEndpoint: Sendable {
             var described: [JSONValue] = []
             for pool in pools {
                 let names = agents.filter { $0.value == pool }.keys.sorted()
-                described.append(try await describe(pool, names, admin))
+                described.append(try await describe(pool, agents: names, admin: admin))
             }
             return ["pools": .array(described)]
         }
     }
 
-    private func describe(_ pool: AgentPool, _ agents: [String], _ admin: Admin) async throws -> JSONValue {
+    private func describe(_ pool: AgentPool, agents: [String], admin: Admin) async throws -> JSONValue {
         let count = try await admin.partitionCounts(of: [pool.topic], timeout: KafkaEndpoint.timeout)[pool.topic] ?? 0
         let group = try await admin.describeGroup(pool.groupID, timeout: KafkaEndpoint.timeout)
         var open: Int64 = 0
@@ -155,13 +155,14 @@ struct KafkaEndpoint: Sendable {
             let letter = try await deadLetter(in: record)
         else {
             throw Problem(
-                .notFound, "notFound", "There is no dead letter at \(partition)/\(offset).",
+                .notFound, code: "notFound", detail: "There is no dead letter at \(partition)/\(offset).",
                 nextStep: "GET /v1/dead-letters lists recent dead letters.")
         }
         guard letter.code != Topics.undeliverableCode else {
             throw Problem(
-                .conflict, "conflict",
-                "The record cannot be sent again, because other consumers of \(letter.topic) would get a duplicate.",
+                .conflict, code: "conflict",
+                detail:
+                    "The record cannot be sent again, because other consumers of \(letter.topic) would get a duplicate.",
                 nextStep:
                     "Start the workflow or send the command yourself, or ask the producer to send the record again.")
         }
@@ -170,8 +171,9 @@ struct KafkaEndpoint: Sendable {
         guard letter.code != Topics.failedTaskCode, !isPoisonTask else {
             let workflow = String(decoding: record.key ?? [], as: UTF8.self)
             throw Problem(
-                .conflict, "conflict",
-                "The workflow \"\(workflow)\" has recorded this task's failure and no longer waits for its result.",
+                .conflict, code: "conflict",
+                detail:
+                    "The workflow \"\(workflow)\" has recorded this task's failure and no longer waits for its result.",
                 nextStep: "To run the step again, use `workflow reset \(workflow) --to STEP`.")
         }
         guard letter.topic != Topics.state else { throw KafkaEndpoint.orderedRecordProblem(letter) }
@@ -186,8 +188,8 @@ struct KafkaEndpoint: Sendable {
                 topic: origin.topic, partition: origin.partition, key: record.key, value: letter.payload)
         } else {
             throw Problem(
-                .gone, "gone",
-                "The record is no longer in \(origin), and the dead letter has only a truncated copy.",
+                .gone, code: "gone",
+                detail: "The record is no longer in \(origin), and the dead letter has only a truncated copy.",
                 nextStep: "Repeat the operation that produced the record.")
         }
         if letter.topic == Topics.commands {
@@ -219,7 +221,8 @@ struct KafkaEndpoint: Sendable {
 
     private static func orderedRecordProblem(_ letter: DeadLetter) -> Problem {
         Problem(
-            .conflict, "conflict", "A record of \(letter.topic) cannot be replayed, because its order matters.",
+            .conflict, code: "conflict",
+            detail: "A record of \(letter.topic) cannot be replayed, because its order matters.",
             nextStep: "Repeat the operation that produced the record.")
     }
 

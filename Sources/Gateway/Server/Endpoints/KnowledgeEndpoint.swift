@@ -18,14 +18,15 @@ struct KnowledgeEndpoint: Sendable {
         func change(_ name: String, _ summary: String, body: String? = nil, more: [Endpoint.Parameter] = []) -> Endpoint
         {
             Endpoint(
-                "knowledge.\(name)", summary, for: .manageWorkflows, [collectionName] + more,
+                "knowledge.\(name)", summary: summary, for: .manageWorkflows, parameters: [collectionName] + more,
                 body: body.map(JSONValue.reference),
                 status: .accepted, answer: .reference("KnowledgeUpdate"))
         }
         routes.get(
             "/v1/knowledge",
             Endpoint(
-                "knowledge.list", "Lists the knowledge collections.", for: .readWorkflows, or: [.manageWorkflows],
+                "knowledge.list", summary: "Lists the knowledge collections.", for: .readWorkflows,
+                or: [.manageWorkflows],
                 answer: .reference("KnowledgeCollections"))
         ) { _, context in
             let collections = try await bodies.admit(context) { try await cluster(context).knowledgeCollections() }
@@ -34,12 +35,14 @@ struct KnowledgeEndpoint: Sendable {
         routes.post(
             "/v1/knowledge/{name}/search",
             Endpoint(
-                "knowledge.search", "Searches a knowledge collection.", for: .readWorkflows, or: [.manageWorkflows],
-                [collectionName], body: .reference("KnowledgeSearch"), answer: .reference("Passages")), search)
+                "knowledge.search", summary: "Searches a knowledge collection.", for: .readWorkflows,
+                or: [.manageWorkflows],
+                parameters: [collectionName], body: .reference("KnowledgeSearch"), answer: .reference("Passages")),
+            handler: search)
         routes.post(
             "/v1/knowledge/{name}/documents",
             change("add", "Starts a workflow that adds or replaces documents.", body: "KnowledgeDocuments"),
-            addDocuments)
+            handler: addDocuments)
         routes.delete(
             "/v1/knowledge/{name}/documents/{path}",
             change(
@@ -84,7 +87,9 @@ struct KnowledgeEndpoint: Sendable {
             var text: String
             var metadata: [String: String]?
         }
-        return try await bodies.members(["documents", "replaceFolder"], request, context, mayBeLarge: true) { body in
+        return try await bodies.members(
+            ["documents", "replaceFolder"], of: request, context: context, mayBeLarge: true
+        ) { body in
             let documents = try body.decode([Document].self, "documents").map {
                 KnowledgeDocument(name: $0.name, text: $0.text, metadata: $0.metadata ?? [:])
             }
@@ -94,7 +99,7 @@ struct KnowledgeEndpoint: Sendable {
     }
 
     private func search(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        try await bodies.members(["query", "filter", "limit", "mode"], request, context) { body in
+        try await bodies.members(["query", "filter", "limit", "mode"], of: request, context: context) { body in
             let passages = try await collection(request, context).search(
                 body.decode(String.self, "query"), filter: body.decode([String: String]?.self, "filter") ?? [:],
                 limit: body.decode(Int?.self, "limit") ?? 5, mode: body.decode(SearchMode?.self, "mode") ?? .vector)

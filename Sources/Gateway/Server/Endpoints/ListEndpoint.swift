@@ -48,7 +48,9 @@ struct ListEndpoint: Sendable {
         let queue = try await bodies.admit(context) {
             try await cluster.listing(for: context).flowControlQueue(of: workflow, key: key)
         }
-        guard let queue else { throw Problem(.notFound, "notFound", "No workflow runs or waits under this key.") }
+        guard let queue else {
+            throw Problem(.notFound, code: "notFound", detail: "No workflow runs or waits under this key.")
+        }
         return .json(.ok, queue.json)
     }
 

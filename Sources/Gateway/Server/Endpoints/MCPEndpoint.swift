@@ -48,7 +48,7 @@ struct MCPEndpoint: Sendable {
     func respond(to request: Request, _ context: Routes.Context) async throws -> Response {
         let work: Work
         do {
-            work = try await bodies.json(request, context) { prepare($0 ?? .null, request.headers) }
+            work = try await bodies.json(request, context: context) { prepare($0 ?? .null, request.headers) }
         } catch let problem as Problem where problem.status == .badRequest {
             return .json(.badRequest, JSONRPCError(.parse, problem.detail).answer(to: nil))
         }
@@ -56,7 +56,7 @@ struct MCPEndpoint: Sendable {
         case .respond(let response): return response
         case .call(let id, let tool, let start):
             do {
-                return try await call(id, tool, start, request, context)
+                return try await call(id: id, tool: tool, start: start, request: request, context: context)
             } catch {
                 let reason = (error as? Problem)?.detail ?? "The call was cancelled."
                 var response = Response.json(.ok, JSONRPCError(.internal, reason).answer(to: id))
@@ -176,7 +176,7 @@ struct MCPEndpoint: Sendable {
     }
 
     private func call(
-        _ id: JSONValue, _ tool: String, _ start: StartWorkflow, _ request: Request, _ context: Routes.Context
+        id: JSONValue, tool: String, start: StartWorkflow, request: Request, context: Routes.Context
     ) async throws -> Response {
         let workflowID = try context.principal.key(UUID().uuidString.lowercased(), isChange: true)
         context.audit?.note(workflow: workflowID, ["tool": tool])
@@ -209,7 +209,7 @@ struct MCPEndpoint: Sendable {
     /// it.
     private func result(of start: StartWorkflow, _ id: String, _ calls: WorkflowCalls) async -> JSONValue {
         do {
-            let snapshot = try await cancelWhenGracefulShutdown { try await run(start, id, calls) }
+            let snapshot = try await cancelWhenGracefulShutdown { try await run(start, id: id, calls: calls) }
             guard snapshot.status == .completed else { return result(snapshot.error ?? "", isError: true) }
             let output = snapshot.output ?? ""
             let blobs = calls.cluster.blobs(of: id)
@@ -235,7 +235,7 @@ struct MCPEndpoint: Sendable {
         return .object(members)
     }
 
-    private func run(_ start: StartWorkflow, _ id: String, _ calls: WorkflowCalls) async throws -> WorkflowSnapshot {
+    private func run(_ start: StartWorkflow, id: String, calls: WorkflowCalls) async throws -> WorkflowSnapshot {
         let input = try await calls.offload(input: start.input, of: start.workflow, id: id)
         _ = try await calls.send(StartWorkflow(start.workflow, input), to: id, timeout: limits.callTimeout * 2)
         let end = ContinuousClock.now + MCPEndpoint.timeout

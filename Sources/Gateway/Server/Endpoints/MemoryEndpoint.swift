@@ -28,11 +28,11 @@ struct MemoryEndpoint: Sendable {
         to routes: inout Routes, _ prefix: String, name: String, owner: String, for permission: AccessScope,
         scope: @escaping @Sendable (Routes.Context) throws -> MemoryScope
     ) {
-        func add(_ method: HTTPRequest.Method, _ path: String, _ endpoint: Endpoint, _ handler: @escaping Handler) {
+        func add(_ method: HTTPRequest.Method, path: String, endpoint: Endpoint, handler: @escaping Handler) {
             var endpoint = endpoint
             endpoint.name = "\(name).\(endpoint.name)"
             endpoint.scope = permission
-            routes.add(method, RouterPath("\(prefix)/memories\(path)"), endpoint) { request, context in
+            routes.add(method, path: RouterPath("\(prefix)/memories\(path)"), endpoint: endpoint) { request, context in
                 // The memories of a removed agent can still be listed and deleted.
                 if method == .post, case .agent(let agent) = try scope(context), !agents.contains(agent) {
                     throw OrchestraError(
@@ -47,24 +47,32 @@ struct MemoryEndpoint: Sendable {
             .number("limit", "The maximum number of memories to return.", in: 1...200, default: 100),
         ]
         add(
-            .get, "",
-            Endpoint("memories", "Lists \(owner) memories, newest first.", page, answer: .reference("Memories")), list)
+            .get, path: "",
+            endpoint: Endpoint(
+                "memories", summary: "Lists \(owner) memories, newest first.", parameters: page,
+                answer: .reference("Memories")), handler: list)
         add(
-            .post, "",
-            Endpoint(
-                "remember", "Adds to \(owner) memories. A text that is already stored is not added again.",
-                body: .reference("NewMemory"), answer: .reference("Memory")), create)
+            .post, path: "",
+            endpoint: Endpoint(
+                "remember", summary: "Adds to \(owner) memories. A text that is already stored is not added again.",
+                body: .reference("NewMemory"), answer: .reference("Memory")), handler: create)
         add(
-            .patch, "/{id}",
-            Endpoint(
-                "editMemory", "Changes one of \(owner) memories.", body: .reference("MemoryEdit"),
-                answer: .reference("Memory")), edit)
-        add(.delete, "/{id}", Endpoint("forget", "Deletes one of \(owner) memories.", status: .noContent)) {
+            .patch, path: "/{id}",
+            endpoint: Endpoint(
+                "editMemory", summary: "Changes one of \(owner) memories.", body: .reference("MemoryEdit"),
+                answer: .reference("Memory")), handler: edit)
+        add(
+            .delete, path: "/{id}",
+            endpoint: Endpoint("forget", summary: "Deletes one of \(owner) memories.", status: .noContent)
+        ) {
             memories, _, context in
             try await services.bodies.admit(context) { try await memories.delete(context.pathParameter("id")) }
             return Response(status: .noContent)
         }
-        add(.delete, "", Endpoint("forgetAll", "Deletes all of \(owner) memories.", status: .noContent)) {
+        add(
+            .delete, path: "",
+            endpoint: Endpoint("forgetAll", summary: "Deletes all of \(owner) memories.", status: .noContent)
+        ) {
             memories, request, context in
             // A client that means to delete one memory with a parameter must not delete all of them.
             _ = try QueryParameters(request.uri.query, known: [])
@@ -73,7 +81,7 @@ struct MemoryEndpoint: Sendable {
         }
     }
 
-    private func list(_ memories: MemoryCollection, _ request: Request, _ context: Routes.Context) async throws
+    private func list(in memories: MemoryCollection, request: Request, context: Routes.Context) async throws
         -> Response
     {
         let parameters = try QueryParameters(request.uri.query, known: ["after", "limit"])
@@ -89,20 +97,20 @@ struct MemoryEndpoint: Sendable {
         return .json(.ok, ["memories": .array(page.map(\.json)), "next": .string(next)])
     }
 
-    private func create(_ memories: MemoryCollection, _ request: Request, _ context: Routes.Context) async throws
+    private func create(in memories: MemoryCollection, request: Request, context: Routes.Context) async throws
         -> Response
     {
-        try await services.bodies.members(["text", "isInProfile"], request, context) { body in
+        try await services.bodies.members(["text", "isInProfile"], of: request, context: context) { body in
             .json(
                 .ok,
                 try await memories.add(body.text("text") ?? "", isInProfile: body.boolean("isInProfile") ?? false).json)
         }
     }
 
-    private func edit(_ memories: MemoryCollection, _ request: Request, _ context: Routes.Context) async throws
+    private func edit(in memories: MemoryCollection, request: Request, context: Routes.Context) async throws
         -> Response
     {
-        try await services.bodies.members(["text", "isInProfile"], request, context) { body in
+        try await services.bodies.members(["text", "isInProfile"], of: request, context: context) { body in
             let memory = try await memories.edit(
                 context.pathParameter("id"), text: body.text("text"), isInProfile: body.boolean("isInProfile"))
             return .json(.ok, memory.json)

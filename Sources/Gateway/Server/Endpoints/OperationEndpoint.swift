@@ -17,22 +17,23 @@ struct OperationEndpoint: Sendable {
             routes.delete(
                 RouterPath("/v1/\(path)/{id}"),
                 Endpoint(
-                    "\(name).delete", "Deletes a \(name) and the data that came from it.", for: .manageWorkflows,
+                    "\(name).delete", summary: "Deletes a \(name) and the data that came from it.",
+                    for: .manageWorkflows,
                     status: .noContent)
             ) { _, context in try await delete(isConversation: path == "conversations", context) }
         }
         routes.post(
             "/v1/batches",
             Endpoint(
-                "batch", "Starts a workflow that changes all matching workflows, or counts them in a dry run.",
+                "batch", summary: "Starts a workflow that changes all matching workflows, or counts them in a dry run.",
                 for: .manageWorkflows, body: .reference("Batch"), status: .accepted, answer: .reference("Operation")),
-            startBatch)
-        func deletion(_ name: String, _ summary: String, _ parameters: [Endpoint.Parameter] = []) -> Endpoint {
+            handler: startBatch)
+        func deletion(_ name: String, summary: String, parameters: [Endpoint.Parameter] = []) -> Endpoint {
             Endpoint(
-                "\(name).delete", summary, for: .manageWorkflows, parameters, status: .accepted,
+                "\(name).delete", summary: summary, for: .manageWorkflows, parameters: parameters, status: .accepted,
                 answer: .reference("Operation"))
         }
-        routes.delete("/v1/users/{user}", deletion("user", "Starts a workflow that deletes a user's data.")) {
+        routes.delete("/v1/users/{user}", deletion("user", summary: "Starts a workflow that deletes a user's data.")) {
             _, context in
             try await bodies.admit(context) {
                 try await started(cluster(context).deleteUser(context.pathParameter("user")))
@@ -40,7 +41,8 @@ struct OperationEndpoint: Sendable {
         }
         let tenantName = Endpoint.Parameter.text("name", "The tenant's name.", pattern: "^[a-z0-9-]{1,40}$")
         routes.delete(
-            "/v1/tenants/{name}", deletion("tenant", "Starts a workflow that deletes a tenant's data.", [tenantName])
+            "/v1/tenants/{name}",
+            deletion("tenant", summary: "Starts a workflow that deletes a tenant's data.", parameters: [tenantName])
         ) {
             _, context in
             guard let tenant = Tenant(try context.pathParameter("name")) else {
@@ -52,7 +54,7 @@ struct OperationEndpoint: Sendable {
                 try context.principal.key(key, isChange: true) == key
             else {
                 throw Problem(
-                    .notFound, "notFound", "There is no such tenant.",
+                    .notFound, code: "notFound", detail: "There is no such tenant.",
                     nextStep: "Use a key of that tenant, or one with cluster:operate.")
             }
             let cluster = services.calls.cluster.acting(as: context.caller, in: tenant)
@@ -87,7 +89,7 @@ struct OperationEndpoint: Sendable {
 
     private func startBatch(_ request: Request, _ context: Routes.Context) async throws -> Response {
         let members = ["action", "filter", "dryRun", "reason", "step", "signal", "value"]
-        return try await bodies.members(members, request, context) { body in
+        return try await bodies.members(members, of: request, context: context) { body in
             let action: BatchOperation.Action =
                 switch try body.text("action") {
                 case "cancel": .cancel(reason: try body.text("reason"))
@@ -120,7 +122,8 @@ extension WorkflowFilter {
             guard let text = try parameters(name) else { return nil }
             guard let instant = Timestamp(rfc3339: text) else {
                 throw Problem(
-                    .badRequest, "invalidArgument", "\(name)=\(text) is not a timestamp such as 2027-01-04T08:00:00Z.")
+                    .badRequest, code: "invalidArgument",
+                    detail: "\(name)=\(text) is not a timestamp such as 2027-01-04T08:00:00Z.")
             }
             return instant
         }

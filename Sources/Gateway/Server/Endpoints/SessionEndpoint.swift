@@ -24,25 +24,27 @@ struct SessionEndpoint: Sendable {
         routes.post(
             "/v1/me/link-codes",
             Endpoint(
-                "me.createLinkCode", "Creates a one-time code that links an account, such as one on Discord.",
-                for: .runWorkflows, status: .created, answer: .reference("LinkCode")), createLinkCode)
+                "me.createLinkCode", summary: "Creates a one-time code that links an account, such as one on Discord.",
+                for: .runWorkflows, status: .created, answer: .reference("LinkCode")), handler: createLinkCode)
         routes.delete(
             "/v1/me/identities/{identity}",
-            Endpoint("me.unlink", "Removes the link of an account.", for: .runWorkflows, status: .noContent), unlink)
+            Endpoint("me.unlink", summary: "Removes the link of an account.", for: .runWorkflows, status: .noContent),
+            handler: unlink)
         routes.post(
             "/v1/users/{user}/revoke",
             Endpoint(
-                "revokeUser", "Deletes the subscriptions and account links of a user who has left.",
-                for: .manageWorkflows, answer: .reference("Revoked")), revoke)
+                "revokeUser", summary: "Deletes the subscriptions and account links of a user who has left.",
+                for: .manageWorkflows, answer: .reference("Revoked")), handler: revoke)
     }
 
     private func addShared(to routes: inout Routes, prefix: String, name: String, owner: String) {
         func endpoint(
-            _ action: String, _ summary: String, _ parameters: [Endpoint.Parameter] = [], body: String? = nil,
+            _ action: String, summary: String, parameters: [Endpoint.Parameter] = [], body: String? = nil,
             needsBody: Bool = true, status: HTTPResponse.Status = .ok, answer: String? = nil
         ) -> Endpoint {
             Endpoint(
-                "\(name).\(action)", summary, for: .runWorkflows, or: [.readWorkflows, .manageWorkflows], parameters,
+                "\(name).\(action)", summary: summary, for: .runWorkflows, or: [.readWorkflows, .manageWorkflows],
+                parameters: parameters,
                 body: body.map(JSONValue.reference), needsBody: needsBody, status: status,
                 answer: answer.map(JSONValue.reference))
         }
@@ -52,44 +54,55 @@ struct SessionEndpoint: Sendable {
             .number("limit", "The maximum number of notifications to read.", in: 1...1_000, default: 100),
         ]
         let wait = Endpoint.Parameter.wait(for: "a notification")
-        routes.get(path(""), endpoint("show", "Returns \(owner) session.", answer: "Session"), show)
+        routes.get(path(""), endpoint("show", summary: "Returns \(owner) session.", answer: "Session"), handler: show)
         routes.get(
             path("/notifications"),
-            endpoint("notifications", "Lists \(owner) notifications, oldest first.", page + [wait], answer: "Inbox"),
-            notifications)
+            endpoint(
+                "notifications", summary: "Lists \(owner) notifications, oldest first.", parameters: page + [wait],
+                answer: "Inbox"),
+            handler: notifications)
         routes.post(
             path("/notifications/read"),
             endpoint(
-                "markRead", "Marks \(owner) notifications as read.", body: "MarkRead", needsBody: false,
-                answer: "Unread"), markRead)
+                "markRead", summary: "Marks \(owner) notifications as read.", body: "MarkRead", needsBody: false,
+                answer: "Unread"), handler: markRead)
         routes.get(
-            path("/subscriptions"), endpoint("subscriptions", "Lists \(owner) subscriptions.", answer: "Subscriptions"),
-            subscriptions)
+            path("/subscriptions"),
+            endpoint("subscriptions", summary: "Lists \(owner) subscriptions.", answer: "Subscriptions"),
+            handler: subscriptions)
         routes.post(
             path("/subscriptions"),
             endpoint(
-                "subscribe", "Subscribes to topics. Only this response has the secret of a webhook.", [.idempotencyKey],
-                body: "Subscribe", status: .created, answer: "Subscription"), subscribe)
+                "subscribe", summary: "Subscribes to topics. Only this response has the secret of a webhook.",
+                parameters: [.idempotencyKey],
+                body: "Subscribe", status: .created, answer: "Subscription"), handler: subscribe)
         routes.delete(
-            path("/subscriptions/{id}"), endpoint("unsubscribe", "Deletes a subscription.", status: .noContent),
-            unsubscribe)
+            path("/subscriptions/{id}"),
+            endpoint("unsubscribe", summary: "Deletes a subscription.", status: .noContent),
+            handler: unsubscribe)
         routes.post(
             path("/subscriptions/{id}/renew"),
-            endpoint("renew", "Enables a subscription under the caller's current credential.", answer: "Subscription"),
-            renew)
+            endpoint(
+                "renew", summary: "Enables a subscription under the caller's current credential.",
+                answer: "Subscription"),
+            handler: renew)
         routes.post(
             path("/subscriptions/{id}/rotate-secret"),
             endpoint(
-                "rotateSecret", "Gives a webhook a new secret.", [.idempotencyKey], body: "RotateSecret",
-                needsBody: false, answer: "Subscription"), rotateSecret)
+                "rotateSecret", summary: "Gives a webhook a new secret.", parameters: [.idempotencyKey],
+                body: "RotateSecret",
+                needsBody: false, answer: "Subscription"), handler: rotateSecret)
         routes.get(
             path("/subscriptions/{id}/deliveries"),
-            endpoint("deliveries", "Lists a webhook's deliveries, oldest first.", page, answer: "Deliveries"),
-            deliveries)
+            endpoint(
+                "deliveries", summary: "Lists a webhook's deliveries, oldest first.", parameters: page,
+                answer: "Deliveries"),
+            handler: deliveries)
         routes.post(
             path("/subscriptions/{id}/deliveries/{sequence}/replay"),
-            endpoint("replay", "Sends a notification to a webhook again.", status: .accepted, answer: "Replayed"),
-            replay)
+            endpoint(
+                "replay", summary: "Sends a notification to a webhook again.", status: .accepted, answer: "Replayed"),
+            handler: replay)
     }
 
     // MARK: The session and its inbox
@@ -113,17 +126,17 @@ struct SessionEndpoint: Sendable {
         } else {
             page = try await bodies.admit(context) { try await session.notifications(after: after, limit: limit) }
         }
-        return SessionEndpoint.response("notifications", page.entries.map(\.json), page)
+        return SessionEndpoint.response("notifications", items: page.entries.map(\.json), page: page)
     }
 
     private func markRead(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        try await bodies.members(["sequences", "through"], request, context) { body in
+        try await bodies.members(["sequences", "through"], of: request, context: context) { body in
             .json(.ok, ["unread": .integer(try await session(context).markRead(body))])
         }
     }
 
     private func createLinkCode(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        try await bodies.members([], request, context) { _ in
+        try await bodies.members([], of: request, context: context) { _ in
             let (code, end) = try await session(context).makeLinkCode(scopes: context.principal.scopes.map(\.rawValue))
             return .json(.created, ["code": .string(code), "expiresAt": .time(end)])
         }
@@ -135,7 +148,7 @@ struct SessionEndpoint: Sendable {
     }
 
     private func revoke(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        try await bodies.members([], request, context) { _ in
+        try await bodies.members([], of: request, context: context) { _ in
             let counts = try await cluster.revokeGrants(of: context.decoded("user"), in: context.principal.tenant)
             return .json(
                 .ok, ["subscriptions": .integer(counts.subscriptions), "identities": .integer(counts.identities)])
@@ -152,7 +165,7 @@ struct SessionEndpoint: Sendable {
     private func subscribe(_ request: Request, _ context: Routes.Context) async throws -> Response {
         let key = try request.idempotencyKey() ?? Hexadecimal.random(byteCount: 16)
         let id = "sub_" + WorkflowIdentity.id(forKey: key, of: context.caller).prefix(24)
-        return try await bodies.members(["topics", "url"], request, context) { body in
+        return try await bodies.members(["topics", "url"], of: request, context: context) { body in
             guard let values = body["topics"]?.arrayValue, case let topics = values.compactMap(\.stringValue),
                 topics.count == values.count
             else {
@@ -173,7 +186,7 @@ struct SessionEndpoint: Sendable {
     }
 
     private func renew(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        try await bodies.members([], request, context) { _ in
+        try await bodies.members([], of: request, context: context) { _ in
             .json(.ok, try await session(context).renew(subscription: context.decoded("id")).json)
         }
     }
@@ -181,7 +194,7 @@ struct SessionEndpoint: Sendable {
     private func rotateSecret(_ request: Request, _ context: Routes.Context) async throws -> Response {
         let id = try context.decoded("id")
         let key = try request.idempotencyKey().map { WorkflowIdentity.id(forKey: "\(id) \($0)", of: context.caller) }
-        return try await bodies.members(["overlapSeconds"], request, context) { body in
+        return try await bodies.members(["overlapSeconds"], of: request, context: context) { body in
             guard let seconds = (body["overlapSeconds"] ?? 86_400).integerValue,
                 (0...SessionEndpoint.maximumOverlap).contains(seconds)
             else {
@@ -200,16 +213,16 @@ struct SessionEndpoint: Sendable {
             // Each delivery costs a query, so a page has at most 100.
             try await session(context).deliveries(of: context.decoded("id"), after: after, limit: min(limit, 100))
         }
-        return SessionEndpoint.response("deliveries", deliveries, page)
+        return SessionEndpoint.response("deliveries", items: deliveries, page: page)
     }
 
     private func replay(_ request: Request, _ context: Routes.Context) async throws -> Response {
         guard let sequence = Int(try context.decoded("sequence")) else {
             throw Problem(
-                .notFound, "notFound", "The delivery was not found.",
+                .notFound, code: "notFound", detail: "The delivery was not found.",
                 nextStep: "Identify the delivery by its \"sequence\" number.")
         }
-        return try await bodies.members([], request, context) { _ in
+        return try await bodies.members([], of: request, context: context) { _ in
             try await checkQuota(context)
             return .json(
                 .accepted, ["id": .string(try await session(context).replay(sequence, to: context.decoded("id")))])
@@ -236,7 +249,7 @@ struct SessionEndpoint: Sendable {
         )
     }
 
-    private static func response(_ name: String, _ items: [JSONValue], _ page: UserSession.InboxPage) -> Response {
+    private static func response(_ name: String, items: [JSONValue], page: UserSession.InboxPage) -> Response {
         var json: JSONValue = [
             "cursor": .integer(page.cursor), "hasMore": .bool(page.hasMore), "missed": .integer(page.missedCount),
         ]

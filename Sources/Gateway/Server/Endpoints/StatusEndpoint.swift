@@ -22,12 +22,12 @@ struct StatusEndpoint: Sendable {
         guard !BlobID.all(in: document).isEmpty, let json = try? JSONValue(parsing: document),
             let output = json["result"]?["output"], let reference = BlobReference(output.text)
         else { return .json(.ok, text: document) }
-        return try await endpoint.response(json, withOutputFrom: reference, workflowID, context)
+        return try await endpoint.response(json, withOutputFrom: reference, workflowID: workflowID, context: context)
     }
 
     /// Returns a workflow's document with an output that is in the blob store.
     private func response(
-        _ document: JSONValue, withOutputFrom reference: BlobReference, _ workflowID: String, _ context: Routes.Context
+        _ document: JSONValue, withOutputFrom reference: BlobReference, workflowID: String, context: Routes.Context
     ) async throws -> Response {
         let blobs = calls.cluster.blobs(of: workflowID)
         let size = try await blobs.info(of: reference.id).size

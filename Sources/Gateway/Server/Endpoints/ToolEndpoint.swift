@@ -16,28 +16,31 @@ struct ToolEndpoint: Sendable {
         routes.get(
             "/v1/tools",
             Endpoint(
-                "tools", "Lists the agents with instructions, the schemas of their tools, and the paused tools.",
-                for: .readWorkflows, or: [.manageWorkflows, .decide], answer: ["type": "object"]), list)
+                "tools",
+                summary: "Lists the agents with instructions, the schemas of their tools, and the paused tools.",
+                for: .readWorkflows, or: [.manageWorkflows, .decide], answer: ["type": "object"]), handler: list)
         let name = Endpoint.Parameter.text("name", "The tool's name.", pattern: "^[A-Za-z0-9._-]{1,100}$")
         let reason: JSONValue = ["type": ["string", "null"], "maxLength": 500]
         routes.post(
             "/v1/tools/{name}/pause",
             Endpoint(
-                "tool.pause", "Pauses a tool for the whole cluster. Its calls wait until it is resumed.",
-                for: .operateCluster, [name],
+                "tool.pause", summary: "Pauses a tool for the whole cluster. Its calls wait until it is resumed.",
+                for: .operateCluster, parameters: [name],
                 body: APISchemas.object([("reason", reason)], required: [], isClosed: true),
                 needsBody: false, status: .noContent)
         ) { request, context in
-            try await services.bodies.members(["reason"], request, context) { body in
+            try await services.bodies.members(["reason"], of: request, context: context) { body in
                 try await cluster.pauseTool(context.pathParameter("name"), reason: body.text("reason"))
                 return Response(status: .noContent)
             }
         }
         routes.post(
             "/v1/tools/{name}/resume",
-            Endpoint("tool.resume", "Resumes a paused tool.", for: .operateCluster, [name], status: .noContent)
+            Endpoint(
+                "tool.resume", summary: "Resumes a paused tool.", for: .operateCluster, parameters: [name],
+                status: .noContent)
         ) { request, context in
-            try await services.bodies.members([], request, context) { _ in
+            try await services.bodies.members([], of: request, context: context) { _ in
                 try await cluster.resumeTool(context.pathParameter("name"))
                 return Response(status: .noContent)
             }

@@ -22,9 +22,13 @@ struct TraceSource: Sendable {
         guard span.isSampled, let sink else { return }
         sink(
             FinishedSpan(
-                "POST /v1/workflows", .server, span, parentID: parentID, from: event.acceptedAt.nanosecondsSinceEpoch,
+                "POST /v1/workflows", kind: .server, context: span, parentID: parentID,
+                from: event.acceptedAt.nanosecondsSinceEpoch,
                 to: end.nanosecondsSinceEpoch,
-                [("orchestra.workflow.id", .string(event.workflowId)), ("orchestra.workflow", .string(event.workflow))])
+                attributes: [
+                    ("orchestra.workflow.id", .string(event.workflowId)),
+                    ("orchestra.workflow", .string(event.workflow)),
+                ])
         )
     }
 }

@@ -35,13 +35,13 @@ struct TriggerEndpoint: Sendable {
     func respond(to request: Request, _ context: Routes.Context) async throws -> Response {
         try request.requireJSONContentType()
         let key = try request.idempotencyKey()
-        return try await bodies.read(request, context, mayBeLarge: true) {
-            try await start(read($0), key: key, request, context)
+        return try await bodies.read(request, context: context, mayBeLarge: true) {
+            try await start(read($0), key: key, request: request, context: context)
         }
     }
 
     private func start(
-        _ trigger: TriggerRequest, key: String?, _ request: Request, _ context: Routes.Context
+        _ trigger: TriggerRequest, key: String?, request: Request, context: Routes.Context
     ) async throws -> Response {
         try requireAvailableSink()
         let now = now()
@@ -56,7 +56,7 @@ struct TriggerEndpoint: Sendable {
         let surplus = grain.key.utf8.count - TriggerEndpoint.maximumIDLength
         guard surplus <= 0 else {
             throw Problem(
-                .badRequest, "invalidArgument", "The id is too long at \(id.utf8.count) bytes.",
+                .badRequest, code: "invalidArgument", detail: "The id is too long at \(id.utf8.count) bytes.",
                 nextStep: "Use at most \(id.utf8.count - surplus) bytes, so that the ids of child workflows also fit.")
         }
         var event = WorkflowStartEvent(
@@ -73,7 +73,9 @@ struct TriggerEndpoint: Sendable {
             grain.key, size: event.input.utf8.count, isSchedule: event.workflow == Schedule.name, calls.from(context))
         event.input = try await calls.offload(input: trigger.input, of: trigger.workflow, id: grain.key).text
         let position = try await append(event)
-        if isChosen, earlier != .ownerUnreachable { try await verifyStartWasApplied(event, position, context.caller) }
+        if isChosen, earlier != .ownerUnreachable {
+            try await verifyStartWasApplied(event, at: position, caller: context.caller)
+        }
         accepted.remember(event.workflowId, at: position)
         traces.record(event, span, parentID: parent?.spanID, until: self.now())
         return accept(event.workflowId, isReplay: false)
@@ -95,7 +97,7 @@ struct TriggerEndpoint: Sendable {
             trigger = try TriggerRequest(json: body.readableBytesView)
         } catch {
             var problem = Problem(
-                .badRequest, "invalidArgument", error.description,
+                .badRequest, code: "invalidArgument", detail: error.description,
                 nextStep:
                     "Send {\"workflow\": \"\(admission.workflows.first?.name ?? "name")\", \"input\": \"the text\"}.")
             if let place = error.place {
@@ -121,7 +123,7 @@ struct TriggerEndpoint: Sendable {
     private func requireAvailableSink() throws(Problem) {
         guard let reason = sink.unavailableReason else { return }
         var problem = Problem(
-            .serviceUnavailable, "unavailable", reason, nextStep: "Retry in a few seconds.",
+            .serviceUnavailable, code: "unavailable", detail: reason, nextStep: "Retry in a few seconds.",
             retryAfter: TriggerEndpoint.retryAfterOutage)
         problem.isInternal = true
         throw problem
@@ -152,7 +154,7 @@ struct TriggerEndpoint: Sendable {
         } catch {
             return error.code == .notFound ? .none : .ownerUnreachable
         }
-        try compare(known, event, caller)
+        try compare(known, with: event, caller: caller)
         try known.checkNotCancelledSchedule()
         return .sameBody
     }
@@ -160,29 +162,33 @@ struct TriggerEndpoint: Sendable {
     /// Checks that the workflow started with this event's input. If two bodies race with one key, the first start event
     /// wins, and the other sender must get an error.
     private func verifyStartWasApplied(
-        _ event: WorkflowStartEvent, _ position: GrainCallRequest.Position, _ caller: Caller
+        _ event: WorkflowStartEvent, at position: GrainCallRequest.Position, caller: Caller
     ) async throws {
         do {
             let status = try await calls.status(
                 of: event.workflowId, timeout: limits.keyCheckTimeout, after: position)
-            try compare(status, event, caller)
+            try compare(status, with: event, caller: caller)
         } catch let error as OrchestraError where error.code == .notFound {
             throw Problem(
-                .conflict, "conflict", "The workflow for this Idempotency-Key has finished and has been deleted.",
+                .conflict, code: "conflict",
+                detail: "The workflow for this Idempotency-Key has finished and has been deleted.",
                 nextStep: "Use a new key to start a new workflow.")
         } catch is OrchestraError {
             // The owner did not respond in time. The start event is durable, so the request is accepted anyway.
         }
     }
 
-    private func compare(_ known: WorkflowSnapshot, _ event: WorkflowStartEvent, _ caller: Caller) throws(Problem) {
+    private func compare(_ known: WorkflowSnapshot, with event: WorkflowStartEvent, caller: Caller) throws(Problem) {
         // This comes first, so that the response does not reveal whether a guess of another user's input was right.
         guard known.acceptsRepeatedStart(from: caller) else {
-            throw Problem(.conflict, "conflict", "Another user's workflow has this id.", nextStep: "Choose another id.")
+            throw Problem(
+                .conflict, code: "conflict", detail: "Another user's workflow has this id.",
+                nextStep: "Choose another id.")
         }
         guard known.isRepeated(by: event) else {
             throw Problem(
-                .unprocessableContent, "conflict", "This Idempotency-Key was already used with another body.",
+                .unprocessableContent, code: "conflict",
+                detail: "This Idempotency-Key was already used with another body.",
                 nextStep: "Repeat the first request unchanged, or use a new key to start a new workflow.")
         }
     }

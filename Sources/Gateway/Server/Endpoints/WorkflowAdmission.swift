@@ -34,7 +34,7 @@ struct WorkflowAdmission: Sendable {
         guard let workflow = find(name) else {
             let names = workflows.map(\.name)
             var problem = Problem(
-                .unprocessableContent, "notFound", "No workflow is named \"\(name.prefix(100))\".",
+                .unprocessableContent, code: "notFound", detail: "No workflow is named \"\(name.prefix(100))\".",
                 nextStep: "Use one of: \(names.joined(separator: ", ")).")
             problem.members = [("workflows", .array(names.map(JSONValue.string)))]
             throw problem
@@ -45,8 +45,8 @@ struct WorkflowAdmission: Sendable {
             try checkAgent(of: workflow, input)
         } catch {
             throw Problem(
-                .unprocessableContent, "invalidArgument",
-                "The input is not valid for \"\(workflow.name)\": \(error.message)",
+                .unprocessableContent, code: "invalidArgument",
+                detail: "The input is not valid for \"\(workflow.name)\": \(error.message)",
                 nextStep: error.code == .notFound ? error.nextStep : "See its schema at /v1/workflow-definitions.")
         }
     }

@@ -48,8 +48,8 @@ enum WorkflowIdentity {
     static func check(key: String) throws(Problem) {
         guard (1...128).contains(key.utf8.count), key.utf8.allSatisfy({ (0x21...0x7E).contains($0) }) else {
             throw Problem(
-                .badRequest, "invalidArgument",
-                "The Idempotency-Key has an invalid length (\(key.utf8.count) bytes) or invalid characters.",
+                .badRequest, code: "invalidArgument",
+                detail: "The Idempotency-Key has an invalid length (\(key.utf8.count) bytes) or invalid characters.",
                 nextStep: "Use 1 to 128 visible ASCII characters, such as a UUID.")
         }
     }

@@ -29,7 +29,7 @@ public struct GatewayRoute: Sendable {
     let handler: @Sendable (Request, Routes.Context, GatewayContext) async throws -> Response
 
     init(
-        _ method: Method, _ path: String, _ endpoint: Endpoint,
+        _ method: Method, path: String, endpoint: Endpoint,
         handler: @escaping @Sendable (Request, Routes.Context, GatewayContext) async throws -> Response
     ) {
         self.method = method
@@ -50,10 +50,10 @@ public struct GatewayRoute: Sendable {
         _ method: Method, _ path: String, summary: String, scope: AccessScope,
         handler: @escaping @Sendable (GatewayRequest) async throws -> GatewayResponse
     ) {
-        let endpoint = Endpoint("", summary, for: scope, answer: [:], contentType: "*/*")
-        self.init(method, path, endpoint) { request, context, gateway in
+        let endpoint = Endpoint("", summary: summary, for: scope, answer: [:], contentType: "*/*")
+        self.init(method, path: path, endpoint: endpoint) { request, context, gateway in
             let bodies = gateway.services.bodies
-            return try await bodies.receive(request, context, upTo: bodies.limits.maximumInputSize) { body in
+            return try await bodies.receive(request, context: context, upTo: bodies.limits.maximumInputSize) { body in
                 let user = GatewayUser(context.principal, gateway.services, rateName: nil)
                 return try await handler(GatewayRequest(request, context, body: Array(buffer: body), user: user))
                     .response
@@ -126,7 +126,7 @@ public struct GatewayRoute: Sendable {
         endpoint.name =
             "\(gateway.name).\(method.rawValue.lowercased())"
             + path.filter { !"{}".contains($0) }.replacing("/", with: ".")
-        routes.add(method, RouterPath(path), endpoint) { [handler] request, context in
+        routes.add(method, path: RouterPath(path), endpoint: endpoint) { [handler] request, context in
             try await handler(request, context, gateway)
         }
     }

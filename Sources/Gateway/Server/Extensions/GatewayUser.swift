@@ -80,7 +80,7 @@ public struct GatewayUser: Sendable {
     @discardableResult
     public func startWorkflow(_ name: String, input: JSONValue, idempotencyKey: String? = nil) async throws -> String {
         let id = WorkflowIdentity.id(forKey: idempotencyKey ?? Hexadecimal.random(byteCount: 16), of: caller)
-        return try await change("trigger", id, scopes: [.runWorkflows]) { key in
+        return try await change("trigger", id: id, scopes: [.runWorkflows]) { key in
             let input = Payload(input)
             let admission = services.admission
             try admission.check(name, input)
@@ -105,7 +105,7 @@ public struct GatewayUser: Sendable {
     /// - Throws: `OrchestraError` with `notFound` if the user may not read the workflow.
     @discardableResult
     public func cancelWorkflow(_ id: String) async throws -> WorkflowSnapshot.Status {
-        try await change("cancel", id, scopes: [.runWorkflows, .manageWorkflows]) { key in
+        try await change("cancel", id: id, scopes: [.runWorkflows, .manageWorkflows]) { key in
             // The query makes the owner process a start event that was accepted only a moment ago.
             _ = try await calls.status(of: key, timeout: timeout, isForChange: true)
             return try await calls.cancel(key, by: caller.user, timeout: timeout).status
@@ -128,7 +128,7 @@ public struct GatewayUser: Sendable {
         let (workflow, step) = try ApprovalRequest.parse(id: id)
         var submit = SubmitApproval(step: step, decision)
         submit.excludesRequester = excludingRequester
-        try await change("decide", workflow, scopes: [.decide, .runWorkflows]) { key in
+        try await change("decide", id: workflow, scopes: [.decide, .runWorkflows]) { key in
             _ = try await calls.cluster.grain(WorkflowGrain.self, key: key).send(
                 submit, timeout: timeout, requestID: idempotencyKey.map { WorkflowIdentity.id(forKey: $0, of: caller) })
         }
@@ -148,7 +148,7 @@ public struct GatewayUser: Sendable {
     public func conversation(
         _ id: String, with agent: String, isShared: Bool = false
     ) async throws -> ConversationReference {
-        try await change("sendMessage", id, scopes: [.runWorkflows]) { key in
+        try await change("sendMessage", id: id, scopes: [.runWorkflows]) { key in
             let admission = services.admission
             let name = try admission.agent(named: agent).name
             try await admission.checkChosenID(key, services.calls, by: caller)
@@ -184,7 +184,7 @@ public struct GatewayUser: Sendable {
 
     /// Checks and audits an operation that changes a workflow. `body` receives the workflow's key.
     private func change<Result>(
-        _ action: String, _ id: String, scopes: [AccessScope], _ body: (String) async throws -> Result
+        _ action: String, id: String, scopes: [AccessScope], body: (String) async throws -> Result
     ) async throws -> Result {
         func audit(_ status: String) {
             guard caller.user != nil else { return }

@@ -133,17 +133,17 @@ extension GatewayRoute {
         _ path: String, summary: String, verifiedBy verifier: WebhookVerifier,
         handler: @escaping @Sendable (IncomingWebhook) async throws -> GatewayResponse
     ) -> GatewayRoute {
-        let endpoint = Endpoint("", summary, body: [:], answer: [:], contentType: "*/*")
-        return GatewayRoute(.post, path, endpoint) { request, context, gateway in
+        let endpoint = Endpoint("", summary: summary, body: [:], answer: [:], contentType: "*/*")
+        return GatewayRoute(.post, path: path, endpoint: endpoint) { request, context, gateway in
             let bodies = gateway.services.bodies
             try gateway.services.access.checkRate(of: context.peer)
-            return try await bodies.receive(request, context, upTo: bodies.limits.maximumInputSize) { body in
+            return try await bodies.receive(request, context: context, upTo: bodies.limits.maximumInputSize) { body in
                 var webhook = IncomingWebhook(body: Array(buffer: body), headers: request.headers)
                 do {
                     webhook.idempotencyKey = shortDigest(of: path, try verifier.verify(webhook))
                 } catch {
                     throw Problem(
-                        .unauthorized, "unauthorized", (error as? OrchestraError)?.message ?? "\(error)",
+                        .unauthorized, code: "unauthorized", detail: (error as? OrchestraError)?.message ?? "\(error)",
                         nextStep: "Check the signing secret and the sender's clock.")
                 }
                 let details: Logger.Metadata = [

@@ -40,7 +40,7 @@ extension GatewayContext {
                     do { return .success(try await body(leadership)) } catch { return .failure(error) }
                 }
                 group.addTask {
-                    await renew(lease, claim, leadership)
+                    await renew(lease, claim: claim, leadership: leadership)
                     return nil
                 }
                 defer { group.cancelAll() }
@@ -79,7 +79,7 @@ extension GatewayContext {
     }
 
     /// Renews a lease, and returns when it is lost or the task is cancelled.
-    private func renew(_ lease: GrainReference<ServiceLease>, _ claim: ServiceLease.Claim, _ leadership: Leadership)
+    private func renew(_ lease: GrainReference<ServiceLease>, claim: ServiceLease.Claim, leadership: Leadership)
         async
     {
         while !Task.isCancelled {

@@ -38,12 +38,13 @@ struct RequestBodies: Sendable {
     /// - Throws: ``Problem`` 413 for a body that is too large, 503 if the gateway is overloaded, and the errors of
     ///   `use`.
     func read<Result>(
-        _ request: Request, _ context: Routes.Context, mayBeLarge: Bool = false,
-        _ use: (ByteBuffer) async throws -> Result
+        _ request: Request, context: Routes.Context, mayBeLarge: Bool = false,
+        use: (ByteBuffer) async throws -> Result
     ) async throws -> Result {
         let isLarge = mayBeLarge && limits.maximumBlobSize != nil
-        return try await receive(request, context, upTo: isLarge ? limits.maximumLargeBodySize : limits.maximumBodySize)
-        { body in
+        return try await receive(
+            request, context: context, upTo: isLarge ? limits.maximumLargeBodySize : limits.maximumBodySize
+        ) { body in
             // Parsed JSON takes many times the memory of its text, so an oversized input is rejected before it is
             // parsed.
             let limit = limits.maximumInputSize + RequestBodies.envelopeSize
@@ -52,8 +53,8 @@ struct RequestBodies: Sendable {
                 if size > limit, !isLarge { try limits.check(inputSize: size) }
                 guard values <= RequestBodies.maximumValues else {
                     throw Problem(
-                        .contentTooLarge, "tooLarge",
-                        "The body has more than \(RequestBodies.maximumValues) JSON values.",
+                        .contentTooLarge, code: "tooLarge",
+                        detail: "The body has more than \(RequestBodies.maximumValues) JSON values.",
                         nextStep: "Upload the data to /v1/blobs, and send the blob's id instead.")
                 }
             }
@@ -63,14 +64,14 @@ struct RequestBodies: Sendable {
 
     /// Reads a body of any content type, up to the size of a blob.
     func readLarge<Result>(
-        _ request: Request, _ context: Routes.Context, _ use: (ByteBuffer) async throws -> Result
+        _ request: Request, context: Routes.Context, use: (ByteBuffer) async throws -> Result
     ) async throws -> Result {
-        try await receive(request, context, upTo: limits.maximumBlobSize ?? limits.maximumBodySize, use)
+        try await receive(request, context: context, upTo: limits.maximumBlobSize ?? limits.maximumBodySize, use: use)
     }
 
     /// Reads a body of any content type, up to a limit in bytes.
     func receive<Result>(
-        _ request: Request, _ context: Routes.Context, upTo limit: Int, _ use: (ByteBuffer) async throws -> Result
+        _ request: Request, context: Routes.Context, upTo limit: Int, use: (ByteBuffer) async throws -> Result
     ) async throws -> Result {
         let announced = request.headers[.contentLength].flatMap { Int($0) } ?? 0
         guard announced <= limit else { throw tooLarge(announced, limit) }
@@ -99,7 +100,8 @@ struct RequestBodies: Sendable {
     ) throws(Problem) {
         guard limiter.acquire(bytes, for: holder) else {
             throw Problem(
-                .serviceUnavailable, "overloaded", "The requests in progress already use \(limiter.count) bytes.",
+                .serviceUnavailable, code: "overloaded",
+                detail: "The requests in progress already use \(limiter.count) bytes.",
                 nextStep: "Retry in a second.", retryAfter: 1)
         }
     }
@@ -144,7 +146,8 @@ struct RequestBodies: Sendable {
         let holder = context.holder
         guard requestLimiter.acquire(for: holder) else {
             throw Problem(
-                .serviceUnavailable, "overloaded", "\(requestLimiter.count) requests are already in progress.",
+                .serviceUnavailable, code: "overloaded",
+                detail: "\(requestLimiter.count) requests are already in progress.",
                 nextStep: "Retry in a second.", retryAfter: 1)
         }
         defer { requestLimiter.release(for: holder) }
@@ -153,20 +156,21 @@ struct RequestBodies: Sendable {
 
     /// Reads a body as JSON. `use` receives `nil` for an empty body.
     ///
-    /// - Throws: The errors of ``read(_:_:mayBeLarge:_:)``, ``Problem`` 415 for another content type, and 400 for
-    ///   invalid JSON.
+    /// - Throws: The errors of ``read(_:context:mayBeLarge:use:)``, ``Problem`` 415 for another content type, and 400
+    ///   for invalid JSON.
     func json<Result>(
-        _ request: Request, _ context: Routes.Context, mayBeLarge: Bool = false,
-        _ use: (JSONValue?) async throws -> Result
+        _ request: Request, context: Routes.Context, mayBeLarge: Bool = false,
+        use: (JSONValue?) async throws -> Result
     ) async throws -> Result {
-        try await read(request, context, mayBeLarge: mayBeLarge) { body in
+        try await read(request, context: context, mayBeLarge: mayBeLarge) { body in
             guard body.readableBytes > 0 else { return try await use(nil) }
             try request.requireJSONContentType()
             let value: JSONValue
             do throws(JSONParseError) {
                 value = try JSONValue(parsing: body.readableBytesView)
             } catch {
-                throw Problem(.badRequest, "invalidArgument", error.description, nextStep: "Send JSON in UTF-8.")
+                throw Problem(
+                    .badRequest, code: "invalidArgument", detail: error.description, nextStep: "Send JSON in UTF-8.")
             }
             return try await use(value)
         }
@@ -175,22 +179,23 @@ struct RequestBodies: Sendable {
     /// Reads a body that is a JSON object or empty.
     ///
     /// - Parameter known: The names of the allowed members.
-    /// - Throws: The errors of ``json(_:_:mayBeLarge:_:)``, and ``Problem`` 400 for another kind of value or an unknown
-    ///   member.
+    /// - Throws: The errors of ``json(_:context:mayBeLarge:use:)``, and ``Problem`` 400 for another kind of value or
+    ///   an unknown member.
     func members<Result>(
-        _ known: [String], _ request: Request, _ context: Routes.Context, mayBeLarge: Bool = false,
-        _ use: ([String: JSONValue]) async throws -> Result
+        _ known: [String], of request: Request, context: Routes.Context, mayBeLarge: Bool = false,
+        use: ([String: JSONValue]) async throws -> Result
     ) async throws -> Result {
-        try await json(request, context, mayBeLarge: mayBeLarge) { json in
+        try await json(request, context: context, mayBeLarge: mayBeLarge) { json in
             let body = json ?? .object([])
             let advice = known.isEmpty ? "Send no body." : "Send an object with \(known.joined(separator: ", "))."
             guard let members = body.objectValue else {
                 throw Problem(
-                    .badRequest, "invalidArgument", "The body is \(body.kind), not an object.", nextStep: advice)
+                    .badRequest, code: "invalidArgument", detail: "The body is \(body.kind), not an object.",
+                    nextStep: advice)
             }
             if let unknown = members.keys.sorted().first(where: { !known.contains($0) }) {
                 throw Problem(
-                    .badRequest, "invalidArgument", "The member \"\(unknown.prefix(100))\" is unknown.",
+                    .badRequest, code: "invalidArgument", detail: "The member \"\(unknown.prefix(100))\" is unknown.",
                     nextStep: advice)
             }
             return try await use(members)
@@ -221,8 +226,8 @@ struct RequestBodies: Sendable {
 
     private func tooLarge(_ size: Int, _ limit: Int) -> Problem {
         var problem = Problem(
-            .contentTooLarge, "tooLarge",
-            "The body has at least \(size) bytes, but the limit is \(limit) bytes.",
+            .contentTooLarge, code: "tooLarge",
+            detail: "The body has at least \(size) bytes, but the limit is \(limit) bytes.",
             nextStep: "Send a smaller body.")
         problem.closesConnection = true
         return problem
@@ -246,8 +251,8 @@ extension GatewayLimits {
     private func check(_ size: Int, _ limit: Int) throws(Problem) {
         guard size <= limit else {
             throw Problem(
-                .contentTooLarge, "tooLarge",
-                "The input has \(size) bytes of UTF-8, but the limit is \(limit) bytes.",
+                .contentTooLarge, code: "tooLarge",
+                detail: "The input has \(size) bytes of UTF-8, but the limit is \(limit) bytes.",
                 nextStep: "Send a smaller input.")
         }
     }
@@ -261,7 +266,7 @@ extension [String: JSONValue] {
         guard let value = self[name], value != .null else { return nil }
         guard let text = value.stringValue else {
             throw Problem(
-                .badRequest, "invalidArgument", "\"\(name)\" is \(value.kind), not a string.",
+                .badRequest, code: "invalidArgument", detail: "\"\(name)\" is \(value.kind), not a string.",
                 nextStep: "Put the value in quotes.")
         }
         return text
@@ -282,8 +287,9 @@ extension Request {
             charsets.allSatisfy({ ["charset=utf-8", "charset=\"utf-8\""].contains($0) })
         else {
             throw Problem(
-                .unsupportedMediaType, "unsupportedMediaType",
-                type.isEmpty ? "The request has no Content-Type." : "The Content-Type \"\(type)\" is not supported.",
+                .unsupportedMediaType, code: "unsupportedMediaType",
+                detail: type.isEmpty
+                    ? "The request has no Content-Type." : "The Content-Type \"\(type)\" is not supported.",
                 nextStep: "Send JSON in UTF-8 with Content-Type: application/json.")
         }
     }
@@ -296,7 +302,7 @@ extension Request {
         guard let key = keys.first else { return nil }
         guard keys.count == 1 else {
             throw Problem(
-                .badRequest, "invalidArgument", "The request has \(keys.count) Idempotency-Key headers.",
+                .badRequest, code: "invalidArgument", detail: "The request has \(keys.count) Idempotency-Key headers.",
                 nextStep: "Send only one.")
         }
         try WorkflowIdentity.check(key: key)

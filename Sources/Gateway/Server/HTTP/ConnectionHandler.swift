@@ -106,7 +106,7 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
 
     private var lateBody: Problem {
         var problem = Problem(
-            .requestTimeout, "deadlineExceeded", "The request body did not arrive within \(bodyTimeout).",
+            .requestTimeout, code: "deadlineExceeded", detail: "The request body did not arrive within \(bodyTimeout).",
             nextStep: "Send the body faster.")
         problem.closesConnection = true
         return problem
@@ -192,7 +192,7 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     }
 
     private static let unparsableProblem = Problem(
-        .badRequest, "invalidArgument", "The received bytes are not an HTTP/1.1 request.",
+        .badRequest, code: "invalidArgument", detail: "The received bytes are not an HTTP/1.1 request.",
         nextStep: "Check the request line, the headers and their sizes.")
 
     private static let unparsableBody = ByteBuffer(

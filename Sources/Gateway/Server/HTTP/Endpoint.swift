@@ -66,8 +66,8 @@ struct Endpoint: Sendable {
     var contentType: String
 
     init(
-        _ name: String, _ summary: String? = nil, for scope: AccessScope? = nil, or alternatives: [AccessScope] = [],
-        _ parameters: [Parameter] = [],
+        _ name: String, summary: String? = nil, for scope: AccessScope? = nil, or alternatives: [AccessScope] = [],
+        parameters: [Parameter] = [],
         body: JSONValue? = nil, needsBody: Bool = true, status: HTTPResponse.Status = .ok, answer: JSONValue? = nil,
         contentType: String = "application/json"
     ) {

@@ -184,8 +184,8 @@ final class StreamSlot: Sendable {
         let count = 1 + inputSize / StreamSlot.bytesPerSlot
         guard streams.acquire(count, for: holder) else {
             throw Problem(
-                .serviceUnavailable, "overloaded",
-                "This gateway has \(streams.count) streams and responses in progress.",
+                .serviceUnavailable, code: "overloaded",
+                detail: "This gateway has \(streams.count) streams and responses in progress.",
                 nextStep: "Close some, or use another gateway.", retryAfter: 5)
         }
         self.streams = streams

@@ -39,12 +39,13 @@ package struct OriginPolicy: Sendable {
         switch address.objection(names: names, origin: origin.flatMap { isAllowed($0) ? nil : $0 }) {
         case .name:
             throw Problem(
-                .misdirectedRequest, "misdirected",
-                "The host name \"\(address.host.prefix(100))\" is not allowed on this port.",
+                .misdirectedRequest, code: "misdirected",
+                detail: "The host name \"\(address.host.prefix(100))\" is not allowed on this port.",
                 nextStep: "Use 127.0.0.1 or localhost, or add the name to gateway.hosts.")
         case .page:
             throw Problem(
-                .forbidden, "forbidden", "The origin \((origin ?? "").prefix(100)) is not allowed on this port.",
+                .forbidden, code: "forbidden",
+                detail: "The origin \((origin ?? "").prefix(100)) is not allowed on this port.",
                 nextStep: "If you trust the origin, add it to gateway.cors.origins.")
         case nil: break
         }

@@ -10,7 +10,7 @@ extension Routes.Context {
         let segment = parameters.get("id") ?? ""
         guard let id = segment.percentDecoded, GrainID.isKey(id) else {
             throw Problem(
-                .badRequest, "invalidArgument", "\"\(segment)\" is not a valid workflow id.",
+                .badRequest, code: "invalidArgument", detail: "\"\(segment)\" is not a valid workflow id.",
                 nextStep: "Use the id that POST /v1/workflows returned, and percent-encode it.")
         }
         let key = try principal.key(id, isChange: isChange)
@@ -70,12 +70,12 @@ struct QueryParameters {
             let parts = pair.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
             guard known.contains(parts[0]) else {
                 throw Problem(
-                    .badRequest, "invalidArgument", "Unknown parameter \"\(parts[0])\".",
+                    .badRequest, code: "invalidArgument", detail: "Unknown parameter \"\(parts[0])\".",
                     nextStep: "Use one of: \(known.joined(separator: ", ")).")
             }
             guard values[parts[0]] == nil, parts.count == 2, let value = parts[1].percentDecoded else {
                 throw Problem(
-                    .badRequest, "invalidArgument", "The parameter \"\(pair)\" is repeated or malformed.",
+                    .badRequest, code: "invalidArgument", detail: "The parameter \"\(pair)\" is repeated or malformed.",
                     nextStep: "Specify it once, as \(parts[0])=VALUE, and percent-encode the value.")
             }
             values[parts[0]] = value
@@ -91,8 +91,8 @@ struct QueryParameters {
         guard let value = values[name] else { return standard }
         guard let number = Int(value), range.contains(number) else {
             throw Problem(
-                .badRequest, "invalidArgument",
-                "\(name)=\(value) is not a number from \(range.lowerBound) to \(range.upperBound).")
+                .badRequest, code: "invalidArgument",
+                detail: "\(name)=\(value) is not a number from \(range.lowerBound) to \(range.upperBound).")
         }
         return number
     }
@@ -115,7 +115,7 @@ enum WaitParameter {
         guard let value = parameters["wait"] else { return nil }
         guard let wait = duration(value), wait <= maximum else {
             throw Problem(
-                .badRequest, "invalidArgument", "wait=\(value) is not a valid timeout.",
+                .badRequest, code: "invalidArgument", detail: "wait=\(value) is not a valid timeout.",
                 nextStep: "Use a value such as 30s, 500ms or 30. The maximum is \(maximum.components.seconds)s.")
         }
         return wait

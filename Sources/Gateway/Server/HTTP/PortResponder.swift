@@ -40,12 +40,13 @@ struct PortResponder: HTTPResponder {
             if let preflight = browsers.preflight(request) { return preflight }
             response = try await answer(request, context)
         } catch let problem as Problem {
-            response = forCaller(problem, request, context).response(path: request.uri.path)
+            response = forCaller(problem, request: request, context: context).response(path: request.uri.path)
         } catch let error as OrchestraError {
-            response = forCaller(Problem(error), request, context).response(path: request.uri.path)
+            response = forCaller(Problem(error), request: request, context: context).response(path: request.uri.path)
         } catch is CancellationError {
             response = Problem(
-                .serviceUnavailable, "unavailable", "This gateway is shutting down.", nextStep: "Use another gateway.",
+                .serviceUnavailable, code: "unavailable", detail: "This gateway is shutting down.",
+                nextStep: "Use another gateway.",
                 retryAfter: 1
             ).response(path: request.uri.path)
         } catch let error as HTTPParserError {
@@ -55,7 +56,7 @@ struct PortResponder: HTTPResponder {
             // Usually the connection broke during the body, so the client never reads this response.
             logger.warning("A request failed", metadata: ["path": "\(request.uri.path)", "error": "\(error)"])
             response = Problem(
-                .internalServerError, "internalError", "The request failed because of an internal error."
+                .internalServerError, code: "internalError", detail: "The request failed because of an internal error."
             )
             .response(path: request.uri.path)
         }
@@ -66,7 +67,7 @@ struct PortResponder: HTTPResponder {
     }
 
     /// Returns a problem in the form that the caller receives.
-    private func forCaller(_ problem: Problem, _ request: Request, _ context: Context) -> Problem {
+    private func forCaller(_ problem: Problem, request: Request, context: Context) -> Problem {
         var problem = redacted(problem, request)
         // An OpenAI client may call an endpoint that Orchestra does not have, such as /v1/embeddings.
         let isUnmatched = problem.isUnmatchedRoute && request.uri.path.hasPrefix("/v1/")

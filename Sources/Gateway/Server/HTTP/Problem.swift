@@ -27,7 +27,7 @@ struct Problem: Error, Sendable {
     var closesConnection = false
 
     init(
-        _ status: HTTPResponse.Status, _ code: String, _ detail: String, nextStep: String? = nil, retryAfter: Int? = nil
+        _ status: HTTPResponse.Status, code: String, detail: String, nextStep: String? = nil, retryAfter: Int? = nil
     ) {
         self.status = status
         self.code = code
@@ -76,7 +76,8 @@ extension Problem {
             case .unimplemented: (.notImplemented, nil)
             default: (.internalServerError, nil)
             }
-        self.init(status, error.code.rawValue, error.message, nextStep: error.nextStep, retryAfter: retryAfter)
+        self.init(
+            status, code: error.code.rawValue, detail: error.message, nextStep: error.nextStep, retryAfter: retryAfter)
         isInternal =
             error.code != .circuitOpen && [.internalServerError, .serviceUnavailable, .gatewayTimeout].contains(status)
     }

@@ -9,7 +9,7 @@ import OrchestraTransport
 /// To add an endpoint, write a handler and register it:
 ///
 /// ```swift
-/// routes.get("/v1/things/{id}", Endpoint("thing", "Returns a thing."), thing)
+/// routes.get("/v1/things/{id}", Endpoint("thing", summary: "Returns a thing."), handler: thing)
 /// ```
 package struct Routes {
     /// The per-request state that a handler receives.
@@ -74,17 +74,17 @@ package struct Routes {
     /// Adds a `GET` and `HEAD` endpoint.
     ///
     /// In `path`, `{name}` matches one non-empty segment. Its percent-encoded value is in `context.parameters`.
-    mutating func get(_ path: RouterPath, _ endpoint: Endpoint, _ handler: @escaping Handler) {
-        add(.get, path, endpoint, handler)
-        add(.head, path, endpoint, handler)
+    mutating func get(_ path: RouterPath, _ endpoint: Endpoint, handler: @escaping Handler) {
+        add(.get, path: path, endpoint: endpoint, handler: handler)
+        add(.head, path: path, endpoint: endpoint, handler: handler)
     }
 
-    mutating func post(_ path: RouterPath, _ endpoint: Endpoint, _ handler: @escaping Handler) {
-        add(.post, path, endpoint, handler)
+    mutating func post(_ path: RouterPath, _ endpoint: Endpoint, handler: @escaping Handler) {
+        add(.post, path: path, endpoint: endpoint, handler: handler)
     }
 
-    mutating func delete(_ path: RouterPath, _ endpoint: Endpoint, _ handler: @escaping Handler) {
-        add(.delete, path, endpoint, handler)
+    mutating func delete(_ path: RouterPath, _ endpoint: Endpoint, handler: @escaping Handler) {
+        add(.delete, path: path, endpoint: endpoint, handler: handler)
     }
 
     /// Adds a `GET` endpoint whose response does not depend on the request. Callers do not need to import Hummingbird.
@@ -100,7 +100,7 @@ package struct Routes {
     }
 
     mutating func add(
-        _ method: HTTPRequest.Method, _ path: RouterPath, _ endpoint: Endpoint, _ handler: @escaping Handler
+        _ method: HTTPRequest.Method, path: RouterPath, endpoint: Endpoint, handler: @escaping Handler
     ) {
         router.on(path, method: method) { [access, audit] request, context in
             var context = context
@@ -111,11 +111,11 @@ package struct Routes {
                 context.principal = try await access.authenticate(request.headers)
                 // The rate limit comes first and is not audited, so that it also bounds a caller's audit lines.
                 try access.checkRate(of: context.holder.name)
-                context.audit = audit?.entry(endpoint, request, context)
+                context.audit = audit?.entry(for: endpoint, request: request, context: context)
                 try access.check(context.principal, has: scope, or: endpoint.alternativeScopes)
             } catch {
                 context.audit?.write(status: "\(error.status.code)")
-                audit?.logRejection(error, endpoint, context)
+                audit?.logRejection(error, endpoint: endpoint, context: context)
                 throw error
             }
             // If the gateway crashes before it responds, this line remains.
@@ -171,7 +171,8 @@ private struct UnmatchedRouteMiddleware: RouterMiddleware {
         guard let match else { throw problem(at: path) }
         let allowed = match.endpoints.map(\.method.rawValue).sorted()
         var problem = Problem(
-            .methodNotAllowed, "methodNotAllowed", "\(request.method.rawValue) is not allowed for \(path).",
+            .methodNotAllowed, code: "methodNotAllowed",
+            detail: "\(request.method.rawValue) is not allowed for \(path).",
             nextStep: "Use \(allowed.joined(separator: " or ")).")
         problem.allow = allowed.joined(separator: ", ")
         problem.isUnmatchedRoute = true
@@ -184,7 +185,7 @@ private struct UnmatchedRouteMiddleware: RouterMiddleware {
             return "\(methods.joined(separator: " and ")) \(route.path)"
         }
         var problem = Problem(
-            .notFound, "notFound", "There is no endpoint at \(path).",
+            .notFound, code: "notFound", detail: "There is no endpoint at \(path).",
             nextStep: "The endpoints are \(paths.joined(separator: ", ")).")
         problem.isUnmatchedRoute = true
         return problem

@@ -60,10 +60,11 @@ struct ChatEndpoint: Sendable {
         let key = try request.idempotencyKey()
         let name = key.map { WorkflowIdentity.id(forKey: $0, of: context.caller) } ?? UUID().uuidString.lowercased()
         let id = try context.principal.key(name, isChange: true)
-        let completion = try await bodies.json(request, context, mayBeLarge: true) { body in
+        let completion = try await bodies.json(request, context: context, mayBeLarge: true) { body in
             guard let body else {
                 throw Problem(
-                    .badRequest, "invalidArgument", "The body is empty.", nextStep: "Send \"model\" and the messages.")
+                    .badRequest, code: "invalidArgument", detail: "The body is empty.",
+                    nextStep: "Send \"model\" and the messages.")
             }
             var completion = try API.request(from: body)
             context.audit?.note(workflow: id, ["agent": completion.model])
@@ -81,7 +82,8 @@ struct ChatEndpoint: Sendable {
         let encoder = API(id: id, request: completion, created: .now)
         var response =
             try completion.isStreamed
-            ? stream(run, encoder, context) : await nonStreaming(run, encoder, request, context)
+            ? stream(run, encoder: encoder, context: context)
+            : await nonStreaming(run, encoder: encoder, request: request, context: context)
         response.locate(workflow: id)
         return response
     }
@@ -108,7 +110,7 @@ struct ChatEndpoint: Sendable {
     }
 
     private func nonStreaming(
-        _ run: Run, _ encoder: some CompletionAPI, _ request: Request, _ context: Routes.Context
+        _ run: Run, encoder: some CompletionAPI, request: Request, context: Routes.Context
     ) async throws -> Response {
         let (events, continuation) = AsyncStream.makeStream(of: ConversationEvent.self)
         let usage = try await context.waitForResult(to: request, streams, inputSize: run.request.size) {
@@ -149,14 +151,15 @@ struct ChatEndpoint: Sendable {
         } catch let error as OrchestraError where error.code == .conflict {
             // OpenAI clients retry after a 409, so respond with 422 instead.
             throw Problem(
-                .unprocessableContent, "conflict", "This Idempotency-Key was already used with another body.",
+                .unprocessableContent, code: "conflict",
+                detail: "This Idempotency-Key was already used with another body.",
                 nextStep: "Repeat the first request unchanged, or use a new key.")
         }
     }
 
     // MARK: Streaming
 
-    private func stream<API: CompletionAPI>(_ run: Run, _ encoder: API, _ context: Routes.Context) throws(Problem)
+    private func stream<API: CompletionAPI>(_ run: Run, encoder: API, context: Routes.Context) throws(Problem)
         -> Response
     {
         try WorkStream<CompletionEvent> { emit in
@@ -261,7 +264,7 @@ extension [Agent] {
         guard let agent = first(where: { $0.name == name }) else {
             let names = map(\.name).joined(separator: ", ")
             throw Problem(
-                .notFound, "model_not_found", "No agent is named \"\(name.prefix(100))\".",
+                .notFound, code: "model_not_found", detail: "No agent is named \"\(name.prefix(100))\".",
                 nextStep: names.isEmpty
                     ? "Add an agent with instructions to the application." : "Use one of: \(names).")
         }

@@ -190,6 +190,6 @@ struct CompletionRequest: Sendable {
 extension Problem {
     /// Returns the problem for an invalid request body.
     static func invalid(_ detail: String, _ nextStep: String) -> Problem {
-        Problem(.badRequest, "invalidArgument", detail, nextStep: nextStep)
+        Problem(.badRequest, code: "invalidArgument", detail: detail, nextStep: nextStep)
     }
 }

@@ -23,7 +23,7 @@ final class SocketConnection: Sendable {
     private let streams = Mutex<[String: OneShot<Void>]>([:])
 
     init(
-        _ socket: WebSocket, _ context: Routes.Context, _ services: UserServices, streamLimit: ConcurrencyLimiter,
+        socket: WebSocket, context: Routes.Context, services: UserServices, streamLimit: ConcurrencyLimiter,
         unsentBytes: ConcurrencyLimiter
     ) {
         self.unsentBytes = unsentBytes
@@ -75,15 +75,15 @@ final class SocketConnection: Sendable {
             let user = GatewayUser(context.principal, services, rateName: context.holder.name)
             switch try await services.bodies.admit(context, { try await SocketRequest(members, user: user).perform() })
             {
-            case .result(let data): try await send("result", id, [("data", data)])
+            case .result(let data): try await send("result", id: id, members: [("data", data)])
             case .unfollow(let stream):
                 _ = streams.withLock { $0[stream] }?.resolve(())
-                try await send("result", id, [("data", [:])])
+                try await send("result", id: id, members: [("data", [:])])
             case .stream(let data, let stream): return try await open(stream, id: id, result: data)
             }
         } catch {
             // Sending fails only if the connection has ended, which also ends the receive loop.
-            try? await send("error", id, [("error", describe(error))])
+            try? await send("error", id: id, members: [("error", describe(error))])
         }
         return nil
     }
@@ -98,14 +98,14 @@ final class SocketConnection: Sendable {
         }
         let slot = try StreamSlot(streamLimit, context.holder, inputSize: 0)
         let stop = OneShot<Void>()
-        try await send("result", id, [("data", result)])
+        try await send("result", id: id, members: [("data", result)])
         streams.withLock { $0[id] = stop }
         return {
             defer { withExtendedLifetime(slot) {} }
             let failure = await self.forward(stream, id: id, until: stop)
             let ending = failure.map { [("error", self.describe($0))] } ?? []
             self.streams.withLock { $0[id] = nil }
-            try? await self.send(failure == nil ? "end" : "error", id, ending)
+            try? await self.send(failure == nil ? "end" : "error", id: id, members: ending)
         }
     }
 
@@ -117,7 +117,7 @@ final class SocketConnection: Sendable {
                 do {
                     try await stream { event in
                         try Task.checkCancellation()
-                        try await self.send("event", id, event.members)
+                        try await self.send("event", id: id, members: event.members)
                     }
                     return nil
                 } catch {
@@ -133,7 +133,7 @@ final class SocketConnection: Sendable {
         }
     }
 
-    private func send(_ type: String, _ id: String?, _ members: [JSONValue.Member]) async throws {
+    private func send(_ type: String, id: String?, members: [JSONValue.Member]) async throws {
         guard await checkCredential() else { throw CancellationError() }
         let text = JSONValue.object([("type", .string(type)), ("id", .string(id))] + members).jsonText
         guard unsentBytes.acquire(text.utf8.count, for: context.holder) else {
@@ -147,7 +147,8 @@ final class SocketConnection: Sendable {
     private func describe(_ error: any Error) -> JSONValue {
         var problem =
             error as? Problem ?? (error as? OrchestraError).map { Problem($0) }
-            ?? Problem(.internalServerError, "internalError", "The request failed because of an internal error.")
+            ?? Problem(
+                .internalServerError, code: "internalError", detail: "The request failed because of an internal error.")
         if problem.isInternal, !services.access.isOpen {
             services.logger.debug("A WebSocket request failed", metadata: ["error": "\(problem.detail)"])
             problem.detail = "The cluster cannot handle this request right now."

@@ -34,7 +34,9 @@ struct SocketEndpoint: Sendable {
             maximumMessageSize: services.limits.maximumSocketMessageSize
         ) { socket in
             defer { withExtendedLifetime(slot) {} }
-            await SocketConnection(socket, context, services, streamLimit: streams, unsentBytes: unsentBytes).run()
+            await SocketConnection(
+                socket: socket, context: context, services: services, streamLimit: streams, unsentBytes: unsentBytes
+            ).run()
         }
     }
 }
@@ -52,8 +54,8 @@ extension Request {
             let key = headers[.secWebSocketKey], Data(base64Encoded: key)?.count == 16
         else {
             var response = Problem(
-                HTTPResponse.Status(code: 426, reasonPhrase: "Upgrade Required"), "invalidArgument",
-                "This endpoint accepts only WebSocket connections of version 13.",
+                HTTPResponse.Status(code: 426, reasonPhrase: "Upgrade Required"), code: "invalidArgument",
+                detail: "This endpoint accepts only WebSocket connections of version 13.",
                 nextStep: "Connect with a WebSocket client. A proxy must forward the Upgrade and Connection headers."
             ).response(path: uri.path)
             response.headers[.secWebSocketVersion] = "13"

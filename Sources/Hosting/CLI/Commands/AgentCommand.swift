@@ -34,9 +34,9 @@ struct AgentCommand: ApplicationCommand {
     func run(_ application: Orchestra) async throws {
         let flags =
             connections.flags + node.flags + client.flags + [
-                .init(ConfigurationKeys.agentPool, "--pool", pool),
-                .init(ConfigurationKeys.agentConcurrency, "--concurrency", concurrency),
-                .init(ConfigurationKeys.agentPrompts, "--prompts", prompts),
+                .init(ConfigurationKeys.agentPool, spelling: "--pool", value: pool),
+                .init(ConfigurationKeys.agentConcurrency, spelling: "--concurrency", value: concurrency),
+                .init(ConfigurationKeys.agentPrompts, spelling: "--prompts", value: prompts),
             ]
         try await NodeProcess.run(
             role: "agent", supervision: supervision, load: { try options.load(flags) },

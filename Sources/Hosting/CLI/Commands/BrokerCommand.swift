@@ -46,10 +46,10 @@ struct BrokerCommand: ApplicationCommand {
 
     func run(_ application: Orchestra) async throws {
         let flags: [ConfigurationFlag?] = [
-            .init(ConfigurationKeys.brokerListen, "--listen", listen),
-            .init(ConfigurationKeys.brokerFsync, "--fsync", fsync ? "on" : nil),
-            .init(ConfigurationKeys.registryListen, "--registry-listen", registryListen),
-            .init(ConfigurationKeys.adminListen, "--admin-listen", adminListen),
+            .init(ConfigurationKeys.brokerListen, spelling: "--listen", value: listen),
+            .init(ConfigurationKeys.brokerFsync, spelling: "--fsync", value: fsync ? "on" : nil),
+            .init(ConfigurationKeys.registryListen, spelling: "--registry-listen", value: registryListen),
+            .init(ConfigurationKeys.adminListen, spelling: "--admin-listen", value: adminListen),
         ]
         try await NodeProcess.run(
             role: "broker", supervision: supervision, load: { try options.load(flags) },

@@ -34,7 +34,7 @@ struct ClusterViewOptions: ParsableArguments {
         let http = HTTPClient()
         func fetch() async throws -> String {
             let url = try "\(nodeURL(directory))/v1/cluster/\(page)"
-            return try await self.fetch(url, configuration.gatewayCredentials, http, text)
+            return try await self.fetch(url, credentials: configuration.gatewayCredentials, http: http, text: text)
         }
         do {
             try await watch ? follow(fetch) : Console.print(fetch())
@@ -78,8 +78,8 @@ struct ClusterViewOptions: ParsableArguments {
     }
 
     private func fetch(
-        _ url: String, _ credentials: [(name: String, value: String)], _ http: HTTPClient,
-        _ text: ([UInt8]) throws -> String
+        _ url: String, credentials: [(name: String, value: String)], http: HTTPClient,
+        text: ([UInt8]) throws -> String
     ) async throws -> String {
         let response: HTTPResponse
         do {

@@ -55,7 +55,7 @@ final class DocumentReader {
 
     private func list(_ folder: String, as name: String) {
         guard let entries = try? FileManager.default.contentsOfDirectory(atPath: folder) else {
-            return skip(folder, name, "The folder cannot be read.")
+            return skip(folder, name: name, reason: "The folder cannot be read.")
         }
         for entry in entries.sorted() where !entry.hasPrefix(".") {
             let path = folder.hasSuffix("/") ? folder + entry : "\(folder)/\(entry)"
@@ -89,12 +89,12 @@ final class DocumentReader {
             try document.validate()
             return document
         } catch {
-            skip(path, name, (error as? OrchestraError)?.message ?? error.localizedDescription)
+            skip(path, name: name, reason: (error as? OrchestraError)?.message ?? error.localizedDescription)
             return nil
         }
     }
 
-    private func skip(_ path: String, _ name: String, _ reason: String) {
+    private func skip(_ path: String, name: String, reason: String) {
         unreadable.append(name)
         Console.printError("warning: Skipped \(path). \(reason)")
     }

@@ -29,8 +29,8 @@ struct GatewayCommand: ApplicationCommand {
     func run(_ application: Orchestra) async throws {
         let flags =
             connections.flags + node.flags + client.flags + [
-                .init(ConfigurationKeys.gatewayListen, "--listen", listen),
-                .init(ConfigurationKeys.gatewaySilos, "--silos", silos),
+                .init(ConfigurationKeys.gatewayListen, spelling: "--listen", value: listen),
+                .init(ConfigurationKeys.gatewaySilos, spelling: "--silos", value: silos),
             ]
         try await NodeProcess.run(
             role: "gateway", supervision: supervision, load: { try options.load(flags) },

@@ -23,10 +23,12 @@ struct NodeOptions: ParsableArguments {
 
     var flags: [ConfigurationFlag?] {
         [
-            .init(ConfigurationKeys.nodeID, "--node-id", nodeID),
-            .init(ConfigurationKeys.clusterSeeds, "--seed", seeds.isEmpty ? nil : seeds.joined(separator: ",")),
-            .init(ConfigurationKeys.clusterJoinDNS, "--join-dns", joinDNS),
-            .init(ConfigurationKeys.adminListen, "--admin-listen", adminListen),
+            .init(ConfigurationKeys.nodeID, spelling: "--node-id", value: nodeID),
+            .init(
+                ConfigurationKeys.clusterSeeds, spelling: "--seed",
+                value: seeds.isEmpty ? nil : seeds.joined(separator: ",")),
+            .init(ConfigurationKeys.clusterJoinDNS, spelling: "--join-dns", value: joinDNS),
+            .init(ConfigurationKeys.adminListen, spelling: "--admin-listen", value: adminListen),
         ]
     }
 }
@@ -38,5 +40,7 @@ struct ClientNodeOptions: ParsableArguments {
             "The address for failure detection probes from other nodes (cluster.listen).", valueName: "host:port"))
     var listenNode: String?
 
-    var flags: [ConfigurationFlag?] { [.init(ConfigurationKeys.clusterListen, "--listen-node", listenNode)] }
+    var flags: [ConfigurationFlag?] {
+        [.init(ConfigurationKeys.clusterListen, spelling: "--listen-node", value: listenNode)]
+    }
 }

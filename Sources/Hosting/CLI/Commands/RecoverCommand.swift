@@ -38,7 +38,7 @@ struct RecoverCommand: AsyncParsableCommand {
         let configuration = try options.load()
         let damage = try await IntegrityMonitor.with(configuration, isWritable: true) { monitor in
             if restoreSchemas { Console.print("Restored \(try await monitor.restoreSchemas()) schemas.") }
-            for name in losses { Console.print(try await accept(name, monitor, configuration)) }
+            for name in losses { Console.print(try await accept(name, monitor: monitor, configuration: configuration)) }
             try await monitor.check()
             return monitor.status.damage
         }
@@ -48,7 +48,7 @@ struct RecoverCommand: AsyncParsableCommand {
     }
 
     private func accept(
-        _ name: String, _ monitor: IntegrityMonitor, _ configuration: ResolvedConfiguration
+        _ name: String, monitor: IntegrityMonitor, configuration: ResolvedConfiguration
     ) async throws -> String {
         guard name != "registry" else {
             return "Accepted the loss of \(try await monitor.acceptLossOfSchemas()) schemas."

@@ -44,9 +44,9 @@ struct ConfigurationOptions: ParsableArguments {
             return ConfigurationFlag(key: String(parts[0]), spelling: "--set", text: String(parts[1]))
         }
         all += [
-            .init(ConfigurationKeys.dataDirectory, "--data-dir", dataDir),
-            .init(ConfigurationKeys.logLevel, "--log-level", logLevel),
-            .init(ConfigurationKeys.logFormat, "--log-format", logFormat),
+            .init(ConfigurationKeys.dataDirectory, spelling: "--data-dir", value: dataDir),
+            .init(ConfigurationKeys.logLevel, spelling: "--log-level", value: logLevel),
+            .init(ConfigurationKeys.logFormat, spelling: "--log-format", value: logFormat),
         ].compactMap { $0 }
         all += flags.compactMap { $0 }
         return try ConfigurationLoader(flags: all, file: configurationFile).load()
@@ -84,7 +84,7 @@ extension String {
 
 extension ConfigurationFlag {
     /// Creates a flag for `key`, or returns `nil` if the flag was not passed.
-    init?(_ key: ConfigurationKey<some Sendable>, _ spelling: String, _ text: String?) {
+    init?(_ key: ConfigurationKey<some Sendable>, spelling: String, value text: String?) {
         guard let text else { return nil }
         self.init(key: key.description.name, spelling: spelling, text: text)
     }
@@ -100,8 +100,8 @@ struct ConnectionOptions: ParsableArguments {
 
     var flags: [ConfigurationFlag?] {
         [
-            .init(ConfigurationKeys.kafkaBootstrapServers, "--kafka", kafka),
-            .init(ConfigurationKeys.registryURL, "--registry", registry),
+            .init(ConfigurationKeys.kafkaBootstrapServers, spelling: "--kafka", value: kafka),
+            .init(ConfigurationKeys.registryURL, spelling: "--registry", value: registry),
         ]
     }
 }

@@ -21,7 +21,8 @@ struct SiloCommand: ApplicationCommand {
     @OptionGroup(visibility: .hidden) var supervision: SupervisionOptions
 
     func run(_ application: Orchestra) async throws {
-        let flags = connections.flags + node.flags + [.init(ConfigurationKeys.siloListen, "--listen", listen)]
+        let flags =
+            connections.flags + node.flags + [.init(ConfigurationKeys.siloListen, spelling: "--listen", value: listen)]
         try await NodeProcess.run(
             role: "silo", supervision: supervision, load: { try options.load(flags) },
             build: { try Node.silo(of: application, $0) })

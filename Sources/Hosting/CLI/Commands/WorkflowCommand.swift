@@ -77,7 +77,7 @@ struct DecisionOptions: ParsableArguments {
     var by: String?
 
     func decide(
-        _ isApproved: Bool, edited: String? = nil, _ workflow: WorkflowOptions, _ cluster: SiloOptions
+        isApproved: Bool, edited: String? = nil, workflow: WorkflowOptions, cluster: SiloOptions
     ) async throws {
         let (id, number) = try step == nil ? ApprovalRequest.parse(id: workflow.id) : (workflow.id, 0)
         let grain = try await cluster.client().grain(WorkflowGrain.self, key: id)
@@ -118,7 +118,9 @@ struct ApproveStep: AsyncParsableCommand {
     @Option(help: ArgumentHelp("Your edited version of the request's details.", valueName: "text"))
     var edited: String?
 
-    func run() async throws { try await decision.decide(true, edited: edited, workflow, cluster) }
+    func run() async throws {
+        try await decision.decide(isApproved: true, edited: edited, workflow: workflow, cluster: cluster)
+    }
 }
 
 struct RejectStep: AsyncParsableCommand {
@@ -132,7 +134,7 @@ struct RejectStep: AsyncParsableCommand {
     @OptionGroup var decision: DecisionOptions
     @OptionGroup var cluster: SiloOptions
 
-    func run() async throws { try await decision.decide(false, workflow, cluster) }
+    func run() async throws { try await decision.decide(isApproved: false, workflow: workflow, cluster: cluster) }
 }
 
 struct SignalWorkflow: AsyncParsableCommand {

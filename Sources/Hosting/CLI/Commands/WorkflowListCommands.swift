@@ -30,7 +30,8 @@ struct ListWorkflows: AsyncParsableCommand {
             ]
         }
         page.show(
-            ["ID", "WORKFLOW", "STATUS", "ACCEPTED", "DETAILS"], rows, list.next, isIncomplete: list.isIncomplete)
+            header: ["ID", "WORKFLOW", "STATUS", "ACCEPTED", "DETAILS"], rows: rows, next: list.next,
+            isIncomplete: list.isIncomplete)
     }
 }
 
@@ -60,7 +61,8 @@ struct ListApprovals: AsyncParsableCommand {
             ]
         }
         page.show(
-            ["WORKFLOW ID", "STEP", "APPROVERS", "DEADLINE", "REQUEST ID", "TITLE", "DETAILS"], rows, list.next,
+            header: ["WORKFLOW ID", "STEP", "APPROVERS", "DEADLINE", "REQUEST ID", "TITLE", "DETAILS"], rows: rows,
+            next: list.next,
             isIncomplete: list.isIncomplete)
     }
 }
@@ -77,7 +79,7 @@ struct PageOptions: ParsableArguments {
         guard (1...1_000).contains(limit) else { throw ValidationError("--limit must be from 1 to 1000.") }
     }
 
-    func show(_ header: [String], _ rows: [[String]], _ next: String?, isIncomplete: Bool) {
+    func show(header: [String], rows: [[String]], next: String?, isIncomplete: Bool) {
         Console.print(
             (rows.isEmpty ? ["No results."] : TextTable(header: header, rows: rows).lines).joined(separator: "\n"))
         if let next { Console.print("For the next page, pass --after \(next)") }

@@ -29,7 +29,7 @@ struct ConsoleReporter: ClusterReporter {
             printLine("  \(name) is not ready after \(waiting.secondsText). Last log line:")
             printLine("    " + (report.lastLines.last ?? "(none)"))
         case .died(let name, let exit, let delay, let restarts):
-            died(name, exit, restartIn: delay, restarts: restarts, report)
+            died(name, exit: exit, restartIn: delay, restarts: restarts, report: report)
         case .recovered(let name, let time):
             let process = report.pid.map { "pid \($0)" } ?? ""
             printLine("  \(pad(name, 12)) \(pad(process, 12)) \(pad(time.secondsText, 8)) ready again")
@@ -49,7 +49,7 @@ struct ConsoleReporter: ClusterReporter {
     func warn(_ message: String) { Console.printError("warning: \(message)") }
 
     private func died(
-        _ name: String, _ exit: ProcessExit, restartIn delay: Duration, restarts: Int, _ report: ClusterReport
+        _ name: String, exit: ProcessExit, restartIn delay: Duration, restarts: Int, report: ClusterReport
     ) {
         printLine("! \(name) \(exit). Restarting in \(delay.secondsText) (restart \(restarts)).")
         if let reason = report.reason {

@@ -44,13 +44,13 @@ struct NodeLogHandler: LogHandler {
         if let error = event.error { all["error"] = "\(error)" }
         let line: String
         switch format {
-        case .human: line = humanLine(event.level, "\(event.message)", all)
-        case .json: line = jsonLine(event.level, "\(event.message)", all)
+        case .human: line = humanLine(level: event.level, message: "\(event.message)", metadata: all)
+        case .json: line = jsonLine(level: event.level, message: "\(event.message)", metadata: all)
         }
         Console.write(Secrets.shared.redacting(line) + "\n", to: file)
     }
 
-    private func humanLine(_ level: Logger.Level, _ message: String, _ metadata: Logger.Metadata) -> String {
+    private func humanLine(level: Logger.Level, message: String, metadata: Logger.Metadata) -> String {
         var line =
             "\(Timestamp.now.rfc3339) \(level.rawValue.padding(toLength: 8, withPad: " ", startingAt: 0)) [\(label)] "
         line += Self.oneLine(message)
@@ -65,7 +65,7 @@ struct NodeLogHandler: LogHandler {
         return line
     }
 
-    private func jsonLine(_ level: Logger.Level, _ message: String, _ metadata: Logger.Metadata) -> String {
+    private func jsonLine(level: Logger.Level, message: String, metadata: Logger.Metadata) -> String {
         var object: [String: String] = metadata.mapValues { "\($0)" }
         object["time"] = Timestamp.now.rfc3339
         object["level"] = level.rawValue

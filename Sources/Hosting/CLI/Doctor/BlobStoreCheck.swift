@@ -18,12 +18,14 @@ enum BlobStoreCheck {
             // Without the permission to list the bucket, S3 responds to this with 403 instead of 404.
             guard found == bytes, try await !store.contains(key) else {
                 return [
-                    Finding(.error, "The blob store at \(store) does not return what was written.", "Check blobs.url.")
+                    Finding(
+                        .error, "The blob store at \(store) does not return what was written.",
+                        nextStep: "Check blobs.url.")
                 ]
             }
             own = try await BlobStoreRegistry.id(of: store)
         } catch {
-            return [Finding(.error, error.message, error.nextStep)]
+            return [Finding(.error, error.message, nextStep: error.nextStep)]
         }
         let works = Finding(.ok, "The blob store at \(store) can be written and read.")
         guard let cluster, let reports = try? await BlobStoreRegistry.reports(in: cluster), !reports.isEmpty else {
@@ -32,7 +34,7 @@ enum BlobStoreCheck {
                 works,
                 Finding(
                     .warning, "No silo responded, so it is unknown whether all nodes share this blob store.",
-                    "Run doctor while the cluster is running, with its cluster.seeds and cluster.secret."),
+                    nextStep: "Run doctor while the cluster is running, with its cluster.seeds and cluster.secret."),
             ]
         }
         return [works] + compare(reports, with: own)
@@ -49,13 +51,13 @@ enum BlobStoreCheck {
                 Finding(
                     .error,
                     "The nodes use \(stores.count) different blob stores: \(groups.sorted().joined(separator: "; ")).",
-                    "Set blobs.url on every node to the same S3 bucket or shared directory."))
+                    nextStep: "Set blobs.url on every node to the same S3 bucket or shared directory."))
         } else if let (id, nodes) = stores.first, id != own {
             findings.append(
                 Finding(
                     .warning,
                     "The nodes share a blob store at \(nodes[0].location), but this command uses another one.",
-                    "Run doctor with the configuration of the nodes."))
+                    nextStep: "Run doctor with the configuration of the nodes."))
         }
         return findings.isEmpty ? [Finding(.ok, "All \(reports.count) running nodes share this blob store.")] : findings
     }

@@ -39,12 +39,12 @@ struct DoctorCommand: ApplicationCommand {
         let http = HTTPClient()
         let running = ClusterState.ifRunning(
             on: DataDirectory(path: configuration[ConfigurationKeys.dataDirectory]))
-        report(await Self.registry(configuration, running, http))
+        report(await Self.checkRegistry(configuration: configuration, running: running, http: http))
         report(await Self.kafka(configuration, running))
         let cluster = await configuration.connect(toSilosOf: running).map { OrchestraClient(handler: $0) }
         report(await SiloCheck.findings(cluster))
         report(await BlobStoreCheck.findings(configuration, cluster))
-        await ModelCheck.run(configuration, application, http, report: report)
+        await ModelCheck.run(configuration: configuration, application: application, http: http, report: report)
         await http.close()
         guard findings.allSatisfy({ $0.severity != .error }) else { throw CommandFailure() }
     }
@@ -58,7 +58,7 @@ struct DoctorCommand: ApplicationCommand {
                 ? Finding(.ok, "This machine allows \(files) open files.")
                 : Finding(
                     .error, "This machine allows only \(files) open files, but a gateway accepts 4,096 connections.",
-                    "Raise the hard limit to 65,536 with ulimit -Hn or systemd's LimitNOFILE.")
+                    nextStep: "Raise the hard limit to 65,536 with ulimit -Hn or systemd's LimitNOFILE.")
         ]
     }
 
@@ -73,12 +73,12 @@ struct DoctorCommand: ApplicationCommand {
                 !isClosed
                     ? Finding(
                         .error, "\(setting) accepts remote connections without a secret, so nodes will not start.",
-                        "Set cluster.secret to the same value on every node.")
+                        nextStep: "Set cluster.secret to the same value on every node.")
                     : hasTLS
                         ? Finding(.ok, "\(setting) requires a certificate.")
                         : Finding(
                             .warning, "\(setting) requires the secret, but traffic between nodes is not encrypted.",
-                            "Set cluster.tls.certificate, .key and .trust, unless the network is private."))
+                            nextStep: "Set cluster.tls.certificate, .key and .trust, unless the network is private."))
         }
         let gateway = configuration[ConfigurationKeys.gatewayListen]
         if !gateway.isLoopback {
@@ -87,13 +87,13 @@ struct DoctorCommand: ApplicationCommand {
                 findings.append(
                     Finding(
                         .warning, "Gateways on \(gateway) give every caller full access.",
-                        "Remove gateway.auth.mode=open."))
+                        nextStep: "Remove gateway.auth.mode=open."))
             }
             if configuration.optional(ConfigurationKeys.gatewayTLSCertificate) == nil {
                 findings.append(
                     Finding(
                         .warning, "API keys are sent to \(gateway) without encryption.",
-                        "Set gateway.tls.certificate and gateway.tls.key, or terminate HTTPS at a proxy."))
+                        nextStep: "Set gateway.tls.certificate and gateway.tls.key, or terminate HTTPS at a proxy."))
             }
         }
         return findings.isEmpty ? [Finding(.ok, "Nodes and gateways listen only on loopback addresses.")] : findings
@@ -101,8 +101,8 @@ struct DoctorCommand: ApplicationCommand {
 
     // MARK: The schema registry and clock skew
 
-    private static func registry(
-        _ configuration: ResolvedConfiguration, _ running: ClusterState?, _ http: HTTPClient
+    private static func checkRegistry(
+        configuration: ResolvedConfiguration, running: ClusterState?, http: HTTPClient
     ) async -> [Finding] {
         let url = configuration.optional(ConfigurationKeys.registryURL) ?? running?.registry ?? DefaultAddress.registry
         var request = HTTPRequest(url: "\(url.withoutTrailingSlashes)/subjects")
@@ -117,7 +117,7 @@ struct DoctorCommand: ApplicationCommand {
                 return [
                     Finding(
                         .error, "\(subject) responded with status \(response.status).",
-                        "Check registry.url, registry.username and registry.password.")
+                        nextStep: "Check registry.url, registry.username and registry.password.")
                 ]
             }
             var findings = [Finding(.ok, "\(subject) is reachable.")]
@@ -128,12 +128,17 @@ struct DoctorCommand: ApplicationCommand {
                     findings.append(
                         Finding(
                             .error, "The registry's clock differs from this machine's by \(Int(seconds)) s.",
-                            "Synchronize all machines with NTP, because deadlines and reminders depend on the clock."))
+                            nextStep:
+                                "Synchronize all machines with NTP, because deadlines and reminders depend on the clock."
+                        ))
                 }
             }
             return findings
         } catch {
-            return [Finding(.error, "\(subject) is unreachable: \(error.message)", "Start it, or set registry.url.")]
+            return [
+                Finding(
+                    .error, "\(subject) is unreachable: \(error.message)", nextStep: "Start it, or set registry.url.")
+            ]
         }
     }
 
@@ -154,30 +159,36 @@ struct DoctorCommand: ApplicationCommand {
                     return [
                         Finding(
                             .error, "Kafka at \(kafka.bootstrapServers) is unreachable: \(error.message)",
-                            "Start Kafka (`\(programName) up` runs a local broker), or set kafka.bootstrap.servers "
+                            nextStep:
+                                "Start Kafka (`\(programName) up` runs a local broker), or set kafka.bootstrap.servers "
                                 + "and kafka.properties.*.")
                     ]
                 }
                 let summary = "Kafka at \(kafka.bootstrapServers) is reachable with \(replication.brokers) broker(s)."
                 let replicationFactor = Int16(configuration[ConfigurationKeys.topicReplication])
-                return await [Finding(.ok, summary)] + topics(configuration, replication, admin, kafka.names)
+                return await [Finding(.ok, summary)]
+                    + checkTopics(
+                        configuration: configuration, replication: replication, admin: admin, names: kafka.names)
                     + workers(admin, kafka.names)
-                    + integrity(configuration) + permissions(kafka, admin, replicationFactor, logger)
+                    + integrity(configuration)
+                    + checkPermissions(kafka: kafka, admin: admin, replicationFactor: replicationFactor, logger: logger)
             }
         } catch {
-            return [Finding(.error, "Cannot query Kafka: \(error)", "Check the kafka.properties.* keys.")]
+            return [Finding(.error, "Cannot query Kafka: \(error)", nextStep: "Check the kafka.properties.* keys.")]
         }
     }
 
     /// Checks that the cluster's topics have the configured number of partitions and enough replicas.
-    private static func topics(
-        _ configuration: ResolvedConfiguration, _ replication: Replication, _ admin: Admin, _ names: ClusterNames
+    private static func checkTopics(
+        configuration: ResolvedConfiguration, replication: Replication, admin: Admin, names: ClusterNames
     ) async -> [Finding] {
         let counts: [String: Int32]
         do throws(KafkaError) {
             counts = try await admin.partitionCounts(of: Topics.builtIn, timeout: .seconds(10))
         } catch {
-            return [Finding(.error, "Cannot list the cluster's topics: \(error.message)", "Run doctor again.")]
+            return [
+                Finding(.error, "Cannot list the cluster's topics: \(error.message)", nextStep: "Run doctor again.")
+            ]
         }
         guard !counts.isEmpty else { return [Finding(.ok, "The first silo will create the cluster's topics.")] }
         let wanted = Int32(configuration[ConfigurationKeys.siloPartitions])
@@ -190,13 +201,14 @@ struct DoctorCommand: ApplicationCommand {
             findings.append(
                 Finding(
                     .error, "silo.partitions is \(wanted), but \(others.sorted().joined(separator: ", ")).",
-                    "Set silo.partitions to the count that the cluster was created with. The count cannot change."))
+                    nextStep:
+                        "Set silo.partitions to the count that the cluster was created with. The count cannot change."))
         }
         // This user may not be allowed to read the topic's settings. The number of replicas is checked anyway.
         let settings = try? await admin.configuration(
             of: Topics.state, [Topics.minimumReplicasName], timeout: .seconds(10))
         if let risk = Topics.risk(replication, of: Topics.builtIn, settings ?? [:], names: names) {
-            findings.append(Finding(.warning, risk.message, risk.nextStep))
+            findings.append(Finding(.warning, risk.message, nextStep: risk.nextStep))
         }
         return findings.isEmpty ? [Finding(.ok, "The cluster's topics have \(wanted) partitions each.")] : findings
     }
@@ -208,7 +220,10 @@ struct DoctorCommand: ApplicationCommand {
             let topics = try await admin.replication(timeout: .seconds(10)).replicationFactors.keys.sorted()
             counts = try await admin.partitionCounts(of: topics.filter(AgentPool.isTaskTopic), timeout: .seconds(10))
         } catch {
-            return [Finding(.warning, "Cannot list the topics of the pools: \(error.message)", "Run doctor again.")]
+            return [
+                Finding(
+                    .warning, "Cannot list the topics of the pools: \(error.message)", nextStep: "Run doctor again.")
+            ]
         }
         var findings: [Finding] = []
         for (topic, count) in counts.sorted(by: { $0.key < $1.key }) {
@@ -222,7 +237,7 @@ struct DoctorCommand: ApplicationCommand {
                 Finding(
                     .warning,
                     "The pool \(pool) has \(workers) workers, but \(name) has \(count) partitions, so a worker is idle.",
-                    PartitionGrowth.nextStep(topic: name, count: Int32(clamping: workers))
+                    nextStep: PartitionGrowth.nextStep(topic: name, count: Int32(clamping: workers))
                         + ". If a grain consumes this topic, do not add partitions. Use another pool instead."))
         }
         return findings
@@ -245,22 +260,22 @@ struct DoctorCommand: ApplicationCommand {
     }
 
     private static func findings(_ status: IntegrityMonitor.Status, _ names: ClusterNames) -> [Finding] {
-        var findings = status.damage.map { $0.error(names) }.map { Finding(.error, $0.message, $0.nextStep) }
+        var findings = status.damage.map { $0.error(names) }.map { Finding(.error, $0.message, nextStep: $0.nextStep) }
         let stopped = status.manifest?.stoppedPartitions ?? [:]
         findings += stopped.sorted { $0.key < $1.key }.map { Finding(.error, $0.value) }
         if let changelog = status.manifest?.topics[Topics.state], changelog.id == nil {
             findings.append(
                 Finding(
                     .warning, "Topic IDs are not available, so a recreated topic is detected only by its offsets.",
-                    "Use Kafka 2.8 and librdkafka 2.3 or later, as `make release` does."))
+                    nextStep: "Use Kafka 2.8 and librdkafka 2.3 or later, as `make release` does."))
         }
         return findings
     }
 
     /// Checks the Kafka user's permissions and Kafka's transaction support by performing the operations that a silo
     /// needs.
-    private static func permissions(
-        _ kafka: KafkaConfiguration, _ admin: Admin, _ replicationFactor: Int16, _ logger: Logger
+    private static func checkPermissions(
+        kafka: KafkaConfiguration, admin: Admin, replicationFactor: Int16, logger: Logger
     ) async -> [Finding] {
         let topic = "orchestra.doctor"
         var step = "create a topic"
@@ -290,7 +305,8 @@ struct DoctorCommand: ApplicationCommand {
             return [
                 Finding(
                     .error, "The Kafka user cannot \(step): \(error.message)",
-                    "Grant the permission. docs/operations/security.md lists the permissions that each role needs.")
+                    nextStep:
+                        "Grant the permission. docs/operations/security.md lists the permissions that each role needs.")
             ]
         }
     }
@@ -303,7 +319,7 @@ struct Finding {
     var severity: Severity
     var text: String
 
-    init(_ severity: Severity, _ message: String, _ nextStep: String? = nil) {
+    init(_ severity: Severity, _ message: String, nextStep: String? = nil) {
         self.severity = severity
         text = "\(severity.rawValue)  \(message)" + (nextStep.map { "\n        → \($0)" } ?? "")
     }

@@ -11,7 +11,7 @@ enum ModelCheck {
     private static let code = "7301"
 
     static func run(
-        _ configuration: ResolvedConfiguration, _ application: Orchestra, _ http: HTTPClient,
+        configuration: ResolvedConfiguration, application: Orchestra, http: HTTPClient,
         report: ([Finding]) -> Void
     ) async {
         for agent in application.agents {
@@ -20,14 +20,14 @@ enum ModelCheck {
                     Finding(
                         .warning,
                         "The agent \(agent.name) uses the MCP server \(server), which is not configured here.",
-                        "Set agent.mcp.\(server) on its workers.")
+                        nextStep: "Set agent.mcp.\(server) on its workers.")
                 })
         }
         let catalog: ModelCatalog
         do throws(OrchestraError) {
             catalog = try configuration.models(of: application, http: http)
         } catch {
-            return report([Finding(.error, error.message, error.nextStep)])
+            return report([Finding(.error, error.message, nextStep: error.nextStep)])
         }
         report(catalog.problems(of: application.agents).map { Finding(.error, $0) })
         if catalog.defaultModel is ExtractiveSummaryModel {
@@ -40,10 +40,10 @@ enum ModelCheck {
                 application.agents.filter(\.limitsCost).map { agent in
                     Finding(
                         .warning, "The agent \(agent.name) has a cost limit, but no model prices are configured here.",
-                        "Set agent.prices on its workers. Without a price, every message fails.")
+                        nextStep: "Set agent.prices on its workers. Without a price, every message fails.")
                 })
         }
-        report(await checkEmbeddings(configuration, application, catalog))
+        report(await checkEmbeddings(configuration: configuration, application: application, catalog: catalog))
         var checked: Set<String> = []
         var references: Set<String?> = []
         for reference in catalog.names + application.agents.flatMap(\.modelReferences) + [nil] {
@@ -61,7 +61,7 @@ enum ModelCheck {
     }
 
     private static func checkEmbeddings(
-        _ configuration: ResolvedConfiguration, _ application: Orchestra, _ catalog: ModelCatalog
+        configuration: ResolvedConfiguration, application: Orchestra, catalog: ModelCatalog
     ) async -> [Finding] {
         do {
             guard let model = try configuration.embeddingModel(of: application, among: catalog) else { return [] }
@@ -72,7 +72,7 @@ enum ModelCheck {
                     .ok, "The embedding model \(model.defaultModel) returns \(embeddings.vectors[0].count) dimensions.")
             ]
         } catch let error as ModelError {
-            return [Finding(.error, "The embedding model failed. \(error.message)", error.nextStep)]
+            return [Finding(.error, "The embedding model failed. \(error.message)", nextStep: error.nextStep)]
         } catch {
             return [Finding(.error, RootCommand.describe(error))]
         }
@@ -101,7 +101,9 @@ enum ModelCheck {
                 return [
                     Finding(
                         .error, "\(name) responds, but did not call the tool that it was asked to use.",
-                        "Choose a model that supports tools. Start llama.cpp with --jinja, and vLLM with --enable-auto-tool-choice."
+                        nextStep:
+                            "Choose a model that supports tools. Start llama.cpp with --jinja, and vLLM with "
+                            + "--enable-auto-tool-choice."
                     )
                 ]
             }
@@ -112,7 +114,7 @@ enum ModelCheck {
                 return [
                     Finding(
                         .error, "\(name) called the tool, but its answer does not contain the tool's result.",
-                        "Check the server's chat template, or choose a larger model.")
+                        nextStep: "Check the server's chat template, or choose a larger model.")
                 ]
             }
             var findings = [Finding(.ok, "\(name) calls tools and streams its answer.")]
@@ -122,7 +124,7 @@ enum ModelCheck {
             }
             return findings
         } catch {
-            return [Finding(.error, "\(name) failed on \(stage). \(error.message)", error.nextStep)]
+            return [Finding(.error, "\(name) failed on \(stage). \(error.message)", nextStep: error.nextStep)]
         }
     }
 }

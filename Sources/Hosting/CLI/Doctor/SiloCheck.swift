@@ -14,13 +14,13 @@ enum SiloCheck {
             findings.append(
                 Finding(
                     .error, "A silo is full and accepts no new work.",
-                    "Raise silo.disk.limit.bytes, free disk space, add silos, or delete workflows."))
+                    nextStep: "Raise silo.disk.limit.bytes, free disk space, add silos, or delete workflows."))
         }
         if !found.isComplete {
             findings.append(
                 Finding(
                     .warning, "A partition is not being served. This is normal only while silos start or stop.",
-                    "Run `cluster placement`, and check the silos' logs and their free disk space."))
+                    nextStep: "Run `cluster placement`, and check the silos' logs and their free disk space."))
         }
         return findings.isEmpty ? [Finding(.ok, "Silos serve all partitions, and no silo is full.")] : findings
     }

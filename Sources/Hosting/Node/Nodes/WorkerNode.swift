@@ -36,7 +36,7 @@ extension Node {
         let calls = CallClient(network: membership.network)
         silos.use(calls)
         let owners = TaskOwners(handler: silos)
-        var kernel = try makeKernel(application, agents, context, http)
+        var kernel = try makeKernel(for: application, agents: agents, context: context, http: http)
         let internalHosts = context.configuration.optional(ConfigurationKeys.agentInternalHosts) ?? []
         let servers = context.configuration[ConfigurationKeys.mcpServers].map { name, place in
             (name, MCPServer(name, at: place, internalHosts: internalHosts, http: http, logger: context.logger("mcp")))
@@ -84,7 +84,7 @@ extension Node {
     }
 
     private static func makeKernel(
-        _ application: Orchestra, _ agents: [Agent], _ context: NodeContext, _ http: HTTPClient
+        for application: Orchestra, agents: [Agent], context: NodeContext, http: HTTPClient
     ) throws(OrchestraError) -> Kernel {
         let models = try context.configuration.models(of: application, http: http)
         context.logger.info("Using model \(models.summary)")

@@ -18,7 +18,7 @@ package enum NodeMetrics {
         var text = registry.text
         text += "# TYPE orchestra_build_info gauge\n"
         let labels = PrometheusText.labels([("node", node), ("role", role), ("version", orchestraVersion)])
-        text += PrometheusText.line("orchestra_build_info", labels, "1")
+        text += PrometheusText.line("orchestra_build_info", labels: labels, value: "1")
         return text + processText
     }
 
@@ -42,7 +42,7 @@ package enum NodeMetrics {
         ]
         return figures.map { figure in
             "# TYPE \(figure.name) \(figure.kind)\n"
-                + PrometheusText.line(figure.name, "", PrometheusText.number(figure.value))
+                + PrometheusText.line(figure.name, labels: "", value: PrometheusText.number(figure.value))
         }.joined()
     }
 }

@@ -24,7 +24,7 @@ package struct NodeTracer: Tracer {
         let own = parent?.child(using: &random) ?? TraceParent(isSampled: true, using: &random)
         context.traceParent = own
         let span = FinishedSpan(
-            operationName, FinishedSpan.Kind(kind), own, parentID: parent?.spanID,
+            operationName, kind: FinishedSpan.Kind(kind), context: own, parentID: parent?.spanID,
             from: instant().nanosecondsSinceEpoch, to: 0)
         return NodeSpan(context: context, isRecording: own.isSampled, span, sink)
     }

@@ -15,7 +15,7 @@ final class PrometheusCounter: PrometheusInstrument, CounterHandler {
     func reset() { value.store(0, ordering: .relaxed) }
 
     func write(_ name: String, _ labels: String, to text: inout String) {
-        text += PrometheusText.line(name, labels, "\(value.load(ordering: .relaxed))")
+        text += PrometheusText.line(name, labels: labels, value: "\(value.load(ordering: .relaxed))")
     }
 }
 
@@ -27,7 +27,7 @@ final class PrometheusSum: PrometheusInstrument, FloatingPointCounterHandler {
     func reset() { value.withLock { $0 = 0 } }
 
     func write(_ name: String, _ labels: String, to text: inout String) {
-        text += PrometheusText.line(name, labels, PrometheusText.number(value.withLock { $0 }))
+        text += PrometheusText.line(name, labels: labels, value: PrometheusText.number(value.withLock { $0 }))
     }
 }
 
@@ -43,7 +43,7 @@ final class PrometheusGauge: PrometheusInstrument, MeterHandler, RecorderHandler
     func record(_ new: Double) { set(new) }
 
     func write(_ name: String, _ labels: String, to text: inout String) {
-        text += PrometheusText.line(name, labels, PrometheusText.number(value.withLock { $0 }))
+        text += PrometheusText.line(name, labels: labels, value: PrometheusText.number(value.withLock { $0 }))
     }
 }
 
@@ -87,9 +87,9 @@ final class PrometheusHistogram: PrometheusInstrument, RecorderHandler, CoreMetr
         for (bound, inBucket) in zip(bounds + [.infinity], state.counts) {
             count += inBucket
             text += PrometheusText.line(
-                name + "_bucket", "\(prefix)le=\"\(PrometheusText.number(bound))\"", "\(count)")
+                name + "_bucket", labels: "\(prefix)le=\"\(PrometheusText.number(bound))\"", value: "\(count)")
         }
-        text += PrometheusText.line(name + "_sum", labels, PrometheusText.number(state.sum))
-        text += PrometheusText.line(name + "_count", labels, "\(count)")
+        text += PrometheusText.line(name + "_sum", labels: labels, value: PrometheusText.number(state.sum))
+        text += PrometheusText.line(name + "_count", labels: labels, value: "\(count)")
     }
 }

@@ -129,7 +129,7 @@ enum PrometheusText {
         return value == value.rounded() && abs(value) < 1e15 ? "\(Int64(value))" : "\(value)"
     }
 
-    static func line(_ name: String, _ labels: String, _ value: String) -> String {
+    static func line(_ name: String, labels: String, value: String) -> String {
         labels.isEmpty ? "\(name) \(value)\n" : "\(name){\(labels)} \(value)\n"
     }
 

@@ -56,7 +56,7 @@ extension WorkflowContext {
         onTimeout otherwise: Escalation,
         rule: ApprovalRule, authorizes action: String?, tool: String? = nil, step: String
     ) async throws -> Approval {
-        var request = StepRequest(step, .approval, group, timeout: time)
+        var request = StepRequest(step, kind: .approval, target: group, timeout: time)
         request.input = try Payload(ApprovalContent(title: question, details: text, tool: tool)).text
         request.approval = StepRequest.ApprovalOptions(onTimeout: otherwise, rule: rule, authorizes: action)
         // A deployment may reword the question, but it must not change the content that was approved.

@@ -95,12 +95,12 @@ extension WorkflowGrain {
         decision.decidedBy = caller.isRestricted ? caller.user : decision.decidedBy
         decision.timedOut = nil
         if decision.note != nil || decision.edited != nil { try recordInput(from: caller) }
-        try await completeStep(decide.step, ofKind: [.approval], .success(try Payload(decision)), &turn)
+        try await completeStep(decide.step, ofKind: [.approval], result: .success(try Payload(decision)), turn: &turn)
         let details = [
             "approval": "\(turn.key)/\(decide.step)", "decision": decision.isApproved ? "approve" : "reject",
             "by": decision.decidedBy ?? "-",
         ]
-        audit("decide", by: caller, details, turn)
+        audit("decide", by: caller, details: details, turn: turn)
         // The reply is stored, and its sender already has these texts.
         decision.note = nil
         decision.edited = nil

@@ -77,7 +77,7 @@ extension WorkflowContext {
         _ = try await run.step(
             StepCommand(
                 // A deployment may reword a notification, so only forks and resets compare it.
-                StepRequest(step, .message, target, input: digest), isSame: { _ in true },
+                StepRequest(step, kind: .message, target: target, input: digest), isSame: { _ in true },
                 act: { turn, _ in
                     for notification in notifications { try turn.publish(notification) }
                     return ""

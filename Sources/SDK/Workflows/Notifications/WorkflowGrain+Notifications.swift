@@ -33,7 +33,7 @@ extension WorkflowGrain {
 
     func notifyOfDeletion(_ turn: inout Turn) throws {
         try turn.workflows.observer?.didRemove(state.workflow, owner: Caller(encoded: state.owner), &turn)
-        try notify(.workflowDeleted, "The workflow \(state.workflow) was deleted.", [], &turn)
+        try notify(.workflowDeleted, title: "The workflow \(state.workflow) was deleted.", details: [], turn: &turn)
     }
 
     /// Publishes the final status of a workflow. The result of a child workflow goes only to its parent.
@@ -43,15 +43,19 @@ extension WorkflowGrain {
         switch state.status {
         case .completed:
             guard turn.workflows.observer?.wantsCompletions(in: Tenant(owning: turn.key)) == true else { return }
-            try notify(.workflowCompleted, "The workflow \(state.workflow) has completed.", [], &turn)
+            try notify(
+                .workflowCompleted, title: "The workflow \(state.workflow) has completed.", details: [], turn: &turn)
         case .failed:
             let details: [JSONValue.Member] = [
                 ("error", .string(state.error)), ("errorCode", .string(state.errorCode)),
             ]
-            try notify(.workflowFailed, "The workflow \(state.workflow) has failed.", details, &turn)
+            try notify(
+                .workflowFailed, title: "The workflow \(state.workflow) has failed.", details: details, turn: &turn)
         case .cancelled:
             let details: [JSONValue.Member] = [("error", .string(state.error))]
-            try notify(.workflowCancelled, "The workflow \(state.workflow) was cancelled.", details, &turn)
+            try notify(
+                .workflowCancelled, title: "The workflow \(state.workflow) was cancelled.", details: details,
+                turn: &turn)
         case .running: break
         }
     }
@@ -64,7 +68,8 @@ extension WorkflowGrain {
         let details: [JSONValue.Member] = [
             ("error", .string(suspension.message)), ("errorCode", .string(suspension.code)),
         ]
-        try notify(.workflowSuspended, "The workflow \(state.workflow) is suspended.", details, &turn)
+        try notify(
+            .workflowSuspended, title: "The workflow \(state.workflow) is suspended.", details: details, turn: &turn)
     }
 
     /// A change of an approval request.
@@ -121,14 +126,15 @@ extension WorkflowGrain {
         // In a shared conversation, a confirmation is for the sender of the message, who may not be the owner.
         let requester = request.approval?.rule == .requesterOnly ? try identity().ownerID : nil
         try notify(
-            topic, title, details, to: .readers(owner: requester ?? state.ownerId, approvers: groups), &turn)
+            topic, title: title, details: details, to: .readers(owner: requester ?? state.ownerId, approvers: groups),
+            turn: &turn)
     }
 
     private func publishesNotifications(_ turn: Turn) -> Bool { turn.workflows.observer != nil && !isInternal }
 
     private func notify(
-        _ topic: NotificationEvent.BuiltInTopic, _ title: String, _ details: [JSONValue.Member],
-        to audience: NotificationAudience? = nil, _ turn: inout Turn
+        _ topic: NotificationEvent.BuiltInTopic, title: String, details: [JSONValue.Member],
+        to audience: NotificationAudience? = nil, turn: inout Turn
     ) throws {
         guard publishesNotifications(turn) else { return }
         let data = JSONValue.object(

@@ -140,7 +140,7 @@ package struct StepRequest: Codable, Sendable, Hashable {
     /// The time at which the step was journaled, in milliseconds since 1970.
     package var at: Int64 = 0
 
-    init(_ name: String, _ kind: StepKind, _ target: String = "", input: String? = nil, timeout: Duration? = nil) {
+    init(_ name: String, kind: StepKind, target: String = "", input: String? = nil, timeout: Duration? = nil) {
         self.name = name
         self.kind = kind
         self.target = target

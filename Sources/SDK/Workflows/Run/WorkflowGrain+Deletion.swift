@@ -47,7 +47,7 @@ extension Turn {
 extension WorkflowContext {
     /// Registers this ``DerivedWorkflow`` for deletion when any of the given workflows is deleted.
     package func depend(on workflows: [String], step: String) async throws {
-        let request = StepRequest(step, .entries, input: StepRequest.digest(of: workflows.flatMap(\.utf8)))
+        let request = StepRequest(step, kind: .entries, input: StepRequest.digest(of: workflows.flatMap(\.utf8)))
         _ = try await text(
             StepCommand(request, isSame: { _ in true }) { turn, _ in
                 for workflow in workflows { try turn.register(asDependentOf: workflow) }

@@ -11,9 +11,11 @@ extension WorkflowGrain {
     /// sender would hold an id that is never found.
     mutating func startOrFail(_ event: WorkflowStartEvent, _ turn: inout Turn) async throws {
         guard isVacant, !repeatsDeletedStart(event) else { return try await start(event, &turn) }
-        if let rejection = turn.calls?.rejection { return try await fail(event, rejection, &turn) }
+        if let rejection = turn.calls?.rejection { return try await fail(event, cause: rejection, turn: &turn) }
         // A gateway checks the quota first, but several starts can pass that check at the same time.
-        if event.parent == nil, let refusal = turn.quotaRefusal { return try await fail(event, refusal, &turn) }
+        if event.parent == nil, let refusal = turn.quotaRefusal {
+            return try await fail(event, cause: refusal, turn: &turn)
+        }
         let grainBefore = self
         let turnBefore = turn
         do {
@@ -21,12 +23,12 @@ extension WorkflowGrain {
         } catch let error as OrchestraError where error.code == .tooLarge {
             self = grainBefore
             turn = turnBefore
-            try await fail(event, error, &turn)
+            try await fail(event, cause: error, turn: &turn)
         }
     }
 
     /// Creates the workflow without its input, and fails it before its function runs.
-    private mutating func fail(_ event: WorkflowStartEvent, _ cause: OrchestraError, _ turn: inout Turn) async throws {
+    private mutating func fail(_ event: WorkflowStartEvent, cause: OrchestraError, turn: inout Turn) async throws {
         var emptied = event
         if emptied.inputDigest.isEmpty {
             let input = Payload(text: event.input, isJSON: event.inputIsJSON)

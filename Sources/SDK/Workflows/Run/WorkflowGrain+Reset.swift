@@ -65,7 +65,7 @@ extension WorkflowGrain {
         try turn.record(input)
         try inherit(PastDecision.all(in: entries, of: turn.key), &turn)
         try await begin(&turn)
-        audit("reset", by: caller, ["step": step], turn)
+        audit("reset", by: caller, details: ["step": step], turn: turn)
     }
 
     /// Keeps the decisions that were made before a reset or fork visible in the run that begins now.

@@ -29,7 +29,7 @@ extension WorkflowGrain {
         guard !command.isCancelled else { return nil }
         if let inherited = try inheritedResult(for: request, turn) { return inherited }
         do {
-            let result = try perform(command, request, entry: Int32(entry), &turn)
+            let result = try perform(command, request: request, entry: Int32(entry), turn: &turn)
             return result.map { StepCompletion(request.name, at: turn.now, .success($0)) }
         } catch let error as OrchestraError {
             return StepCompletion(request.name, at: turn.now, .failure(error))
@@ -37,7 +37,7 @@ extension WorkflowGrain {
     }
 
     private mutating func perform(
-        _ command: StepCommand, _ request: StepRequest, entry: Int32, _ turn: inout Turn
+        _ command: StepCommand, request: StepRequest, entry: Int32, turn: inout Turn
     ) throws -> Payload? {
         let deadline =
             request.until.map { Timestamp(millisecondsSinceEpoch: $0) }
@@ -46,7 +46,7 @@ extension WorkflowGrain {
             number: Int32(request.number), name: request.name, kind: request.kind, entry: entry, dueAt: deadline)
         if let result = try command.act?(&turn, request.number) { return Payload(text: result, isJSON: false) }
         switch request.kind {
-        case .activity: try scheduleTask(request, step, &turn)
+        case .activity: try scheduleTask(request, step: step, turn: &turn)
         case .agent:
             let route = turn.workflows.agents[request.target]
             // An agent's name can come from a caller, who must not be able to run an activity.
@@ -58,7 +58,7 @@ extension WorkflowGrain {
             }
             // The journal does not record this choice, so a deployment can give an agent tools without breaking replay.
             guard !command.isSingleTask, let makeWorkflow = route?.workflow else {
-                try scheduleTask(request, step, &turn)
+                try scheduleTask(request, step: step, turn: &turn)
                 break
             }
             try turn.startChild(
@@ -82,9 +82,9 @@ extension WorkflowGrain {
     /// - Parameter kinds: The kinds of step that can have this result. A late result may belong to an earlier workflow
     ///   with the same id.
     mutating func completeStep(
-        _ number: Int, ofKind kinds: [StepKind], _ result: Result<Payload, OrchestraError>,
+        _ number: Int, ofKind kinds: [StepKind], result: Result<Payload, OrchestraError>,
         carriesApproval: Bool? = nil,
-        _ turn: inout Turn
+        turn: inout Turn
     ) async throws {
         guard let step = pendingStep(number), kinds.contains(step.kind) else { return }
         var completion = StepCompletion(step.name, at: turn.now, result)
@@ -107,7 +107,8 @@ extension WorkflowGrain {
             result = .failure(
                 OrchestraError(isAgent ? .agentFailed : .childWorkflowFailed, error.message, causeCode: cause.rawValue))
         }
-        try await completeStep(end.step, ofKind: [.workflow], result, carriesApproval: end.carriesApproval, &turn)
+        try await completeStep(
+            end.step, ofKind: [.workflow], result: result, carriesApproval: end.carriesApproval, turn: &turn)
     }
 
     /// Stops waiting for steps, and cancels the child workflows among them.
@@ -119,13 +120,13 @@ extension WorkflowGrain {
             ?? exchange(&pendingSteps, with: PendingSteps()).all
         for step in abandoned {
             traceAbandoned(step, turn)
-            if step.kind == .workflow { try cancelChild(step, reason, &turn) }
+            if step.kind == .workflow { try cancelChild(step, reason: reason, turn: &turn) }
             // The workflow must be able to end in this turn, even if it has thousands of requests.
             if step.kind == .approval, !isFull(turn, with: 0) { try notify(.withdrawn, of: step, &turn) }
         }
     }
 
-    func cancelChild(_ step: PendingStep, _ reason: String, _ turn: inout Turn) throws {
+    func cancelChild(_ step: PendingStep, reason: String, turn: inout Turn) throws {
         var cancel = CancelWorkflow(reason: reason, parent: "\(turn.key)/\(step.number)")
         // A child that has started is deleted instead, and must not begin to compensate.
         if state.deletedAt != nil { cancel.onlyPreventsStart = true }

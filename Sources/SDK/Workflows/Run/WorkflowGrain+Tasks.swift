@@ -15,7 +15,7 @@ extension WorkflowGrain {
     private static let maximumLeases = 1_000
 
     /// Publishes the task for the next attempt of a step.
-    func scheduleTask(_ request: StepRequest, _ step: PendingStep, _ turn: inout Turn) throws {
+    func scheduleTask(_ request: StepRequest, step: PendingStep, turn: inout Turn) throws {
         let policy = request.retry ?? .default
         try turn.publish(
             AgentTask(

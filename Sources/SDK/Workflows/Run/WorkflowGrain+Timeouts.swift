@@ -65,7 +65,7 @@ extension WorkflowGrain {
                     $0.retryAt = nil
                     $0.lease = nil
                 }
-                if let request = try stepRequest(of: step, turn) { try scheduleTask(request, step, &turn) }
+                if let request = try stepRequest(of: step, turn) { try scheduleTask(request, step: step, turn: &turn) }
             }
         }
         guard events.isEmpty, execution.checkAt.map({ $0 > turn.now }) ?? true else {
@@ -104,7 +104,7 @@ extension WorkflowGrain {
                     .stepTimedOut,
                     "The step \"\(step.name)\" timed out waiting for \(step.kind) \"\(target)\". \(detail)"))
         case .workflow:
-            try cancelChild(step, "The parent workflow's step timed out.", &turn)
+            try cancelChild(step, reason: "The parent workflow's step timed out.", turn: &turn)
         case .command, .message, .query, .event, .entries, .signal, .start, .pause, .continueAsNew, .admission,
             .signalCheck:
             break

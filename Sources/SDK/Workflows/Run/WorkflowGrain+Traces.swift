@@ -33,11 +33,11 @@ extension WorkflowGrain {
         else { return }
         sink(
             FinishedSpan(
-                request.name, .internal, parentSpan.child(named: "\(turn.key)/\(step.number)"),
+                request.name, kind: .internal, context: parentSpan.child(named: "\(turn.key)/\(step.number)"),
                 parentID: parentSpan.child(named: turn.key).spanID,
                 from: Timestamp(millisecondsSinceEpoch: request.at).nanosecondsSinceEpoch,
                 to: turn.now.nanosecondsSinceEpoch,
-                [
+                attributes: [
                     ("orchestra.step.kind", .string(request.kind.rawValue)),
                     ("orchestra.step.target", .string(request.target)),
                 ], error: error))
@@ -48,9 +48,10 @@ extension WorkflowGrain {
         guard let sink = turn.workflows.spans, let parentSpan else { return }
         sink(
             FinishedSpan(
-                "workflow \(state.workflow)", .internal, parentSpan.child(named: turn.key), parentID: parentSpan.spanID,
+                "workflow \(state.workflow)", kind: .internal, context: parentSpan.child(named: turn.key),
+                parentID: parentSpan.spanID,
                 from: state.acceptedAt.nanosecondsSinceEpoch, to: turn.now.nanosecondsSinceEpoch,
-                [
+                attributes: [
                     ("orchestra.workflow.id", .string(turn.key)), ("orchestra.workflow", .string(state.workflow)),
                     ("orchestra.workflow.status", .string("\(state.status)")),
                 ], error: [.completed, .running].contains(state.status) ? nil : "\(state.status)"))

@@ -50,7 +50,8 @@ extension OrchestraClient {
     ) async throws(OrchestraError) -> FlowControlQueueList {
         var wanted = GrainSearch(FlowControlGrain.type, query: FlowControlGrain.Describe.name, limit: limit)
         wanted.name = workflow
-        let (queues, next, isIncomplete) = try await search(wanted, FlowControlQueue?.self, after, timeout)
+        let (queues, next, isIncomplete) = try await search(
+            wanted, as: FlowControlQueue?.self, after: after, timeout: timeout)
         return FlowControlQueueList(queues: queues.compactMap(\.self), next: next, isIncomplete: isIncomplete)
     }
 

@@ -122,7 +122,7 @@ extension WorkflowContext {
             $0.priority = scheduling.priority
             $0.fairnessKey = scheduling.fairnessKey?.truncated(toBytes: 200)
         }
-        var request = StepRequest(WorkflowContext.admissionStep, .admission, timeout: .days(3_650))
+        var request = StepRequest(WorkflowContext.admissionStep, kind: .admission, timeout: .days(3_650))
         if !run.validator.isRecorded(request.name) {
             guard run.validator.hasEmptyJournal, let limits = scheduling.flowControl else { return }
             try limits.validate()

@@ -42,7 +42,7 @@ extension WorkflowGrain {
             return try await cancelFunction("Debounced: a later workflow with the same key replaced this one.", &turn)
         }
         state.permit?.isGranted = true
-        try await completeStep(number, ofKind: [.admission], .success(.empty), &turn)
+        try await completeStep(number, ofKind: [.admission], result: .success(.empty), turn: &turn)
     }
 
     /// Releases the permit or withdraws the request for it. Call this method whenever an execution ends.

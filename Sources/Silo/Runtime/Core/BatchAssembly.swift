@@ -97,7 +97,7 @@ package struct BatchOutput: Sendable {
             }
             for (input, verdict) in zip(jobs[index].inputs, jobs[index].verdicts) {
                 turnCount += 1
-                try add(verdict, of: input, &records, &letters, origin)
+                try add(verdict, of: input, outgoing: &records, letters: &letters, origin: origin)
             }
             if !jobs[index].replies.isEmpty { given.append((jobs[index].grain, jobs[index].replies)) }
         }
@@ -124,7 +124,7 @@ package struct BatchOutput: Sendable {
             case .republish(let partition): records.append(DeadLetters.republished(record, to: partition))
             case .deadLetter(let code, let reason):
                 try letters.add(record, grain: nil, code: code, reason: reason, attempts: 0)
-            case .failure(let failure): try addFailureReply(failure, &records, origin)
+            case .failure(let failure): try addFailureReply(failure, to: &records, origin: origin)
             }
         }
         deadLetters = letters.reasons
@@ -141,8 +141,8 @@ package struct BatchOutput: Sendable {
     }
 
     private mutating func add(
-        _ verdict: TurnVerdict, of input: TurnInput, _ outgoing: inout [ProducerRecord], _ letters: inout DeadLetters,
-        _ origin: BatchOrigin
+        _ verdict: TurnVerdict, of input: TurnInput, outgoing: inout [ProducerRecord], letters: inout DeadLetters,
+        origin: BatchOrigin
     ) throws {
         switch (verdict, input.source) {
         case (.done(let sent, let reply), let source):
@@ -159,7 +159,7 @@ package struct BatchOutput: Sendable {
             if let address = input.replyAddress {
                 let failure = try address.failure(
                     error, from: input.grain, at: progress.lastTime, traceParent: input.traceParent)
-                return try addFailureReply(failure, &outgoing, origin)
+                return try addFailureReply(failure, to: &outgoing, origin: origin)
             }
             try letters.add(
                 record, grain: input.grain, code: error.code.rawValue, reason: error.description, attempts: attempts)
@@ -172,7 +172,7 @@ package struct BatchOutput: Sendable {
     /// Reports a failed one-way command to the sender that requested a reply. The command does not become a dead
     /// letter.
     private mutating func addFailureReply(
-        _ failure: GrainCommandRecord, _ outgoing: inout [ProducerRecord], _ origin: BatchOrigin
+        _ failure: GrainCommandRecord, to outgoing: inout [ProducerRecord], origin: BatchOrigin
     ) throws {
         reportedFailures += 1
         outgoing.append(

@@ -82,12 +82,12 @@ package struct InMemoryActivations: Sendable {
     package mutating func begin(here grain: GrainID, at now: ContinuousClock.Instant) -> Start? {
         guard let place = activations.index(forKey: grain) else {
             guard activations.count < limits.maximumInMemoryGrains else { return nil }
-            let start = begin(grain, nil, nil)
+            let start = begin(grain, call: nil, value: nil)
             activations[grain] = Activation(running: Running(turn: start.turn), lastUsed: now)
             return start
         }
         guard activations.values[place].isIdle else { return nil }
-        let start = begin(grain, nil, activations.values[place].value)
+        let start = begin(grain, call: nil, value: activations.values[place].value)
         activations.values[place].running = Running(turn: start.turn)
         return start
     }
@@ -118,7 +118,7 @@ package struct InMemoryActivations: Sendable {
         callBytes += call.size
         earliestDeadline = min(earliestDeadline ?? call.deadline, call.deadline)
         guard let place else {
-            let start = begin(grain, call, nil)
+            let start = begin(grain, call: call, value: nil)
             activations[grain] = Activation(running: Running(call: call, turn: start.turn), lastUsed: now)
             return start
         }
@@ -248,13 +248,13 @@ package struct InMemoryActivations: Sendable {
             if activations.values[place].value == nil { activations.remove(at: place) }
             return nil
         }
-        let start = begin(call.request.grain, call, activations.values[place].value)
+        let start = begin(call.request.grain, call: call, value: activations.values[place].value)
         activations.values[place].running = Running(call: call, turn: start.turn)
         activations.values[place].lastUsed = now
         return start
     }
 
-    private mutating func begin(_ grain: GrainID, _ call: PendingCall?, _ value: (any Grain)?) -> Start {
+    private mutating func begin(_ grain: GrainID, call: PendingCall?, value: (any Grain)?) -> Start {
         lastTurn += 1
         return Start(grain: grain, call: call, turn: lastTurn, value: value)
     }

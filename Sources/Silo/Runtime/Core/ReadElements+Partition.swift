@@ -21,7 +21,7 @@ extension ReadElements {
         }
     }
 
-    func read(_ store: ListStore, _ grain: GrainID, _ record: GrainStateRecord) -> [Bytes] {
+    func read(from store: ListStore, grain: GrainID, record: GrainStateRecord) -> [Bytes] {
         guard let id = TurnLists(lists: record.lists).id(of: list, grain) else { return [] }
         return store.read(id, from: first, limit: limit, maximumBytes: maximumBytes)
     }

@@ -31,18 +31,20 @@ package struct ReplyAddress: Sendable, Hashable {
     package func reply(_ payload: Bytes, from grain: GrainID, at now: Timestamp, traceParent: String?)
         -> GrainCommandRecord
     {
-        record(.reply, payload, from: grain, at: now, traceParent)
+        record(.reply, payload: payload, from: grain, at: now, traceParent: traceParent)
     }
 
     /// Returns the record that reports that the command failed and had no effect.
     package func failure(_ error: OrchestraError, from grain: GrainID, at now: Timestamp, traceParent: String?) throws
         -> GrainCommandRecord
     {
-        record(.failure, try MessageCoding.encode(StoredError(error)), from: grain, at: now, traceParent)
+        record(
+            .failure, payload: try MessageCoding.encode(StoredError(error)), from: grain, at: now,
+            traceParent: traceParent)
     }
 
     private func record(
-        _ kind: CommandRecordKind, _ payload: Bytes, from grain: GrainID, at now: Timestamp, _ traceParent: String?
+        _ kind: CommandRecordKind, payload: Bytes, from grain: GrainID, at now: Timestamp, traceParent: String?
     ) -> GrainCommandRecord {
         GrainCommandRecord(
             requestId: requestID, grainType: sender.type.name, grainKey: sender.key, method: handler, payload: payload,

@@ -84,22 +84,22 @@ package struct ClusterManifest: Sendable, Equatable {
     /// Returns the records that turn `old` into this manifest. A `nil` value is a tombstone.
     package func changes(from old: ClusterManifest) throws(OrchestraError) -> [(key: String, value: Bytes?)] {
         var records: [(key: String, value: Bytes?)] = []
-        func add<Value: Encodable & Equatable>(_ key: String, _ old: Value?, _ new: Value?) throws(OrchestraError) {
+        func add<Value: Encodable & Equatable>(_ key: String, old: Value?, new: Value?) throws(OrchestraError) {
             guard old != new else { return }
             guard let new else { return records.append((key, nil)) }
             records.append((key, try MessageCoding.encode(new)))
         }
         // Write the changelog's entry last, so that a loss counts as accepted only once the inputs are prepared for it.
         for name in Set(topics.keys).union(old.topics.keys).subtracting([Topics.state]).sorted() + [Topics.state] {
-            try add("topic/\(name)", old.topics[name], topics[name])
+            try add("topic/\(name)", old: old.topics[name], new: topics[name])
         }
         for id in Set(schemas.keys).union(old.schemas.keys).sorted() {
-            try add("schema/\(id)", old.schemas[id], schemas[id])
+            try add("schema/\(id)", old: old.schemas[id], new: schemas[id])
         }
         for partition in Set(stoppedPartitions.keys).union(old.stoppedPartitions.keys).sorted() {
-            try add("stopped/\(partition)", old.stoppedPartitions[partition], stoppedPartitions[partition])
+            try add("stopped/\(partition)", old: old.stoppedPartitions[partition], new: stoppedPartitions[partition])
         }
-        try add("layout", old.layout, layout)
+        try add("layout", old: old.layout, new: layout)
         return records
     }
 }

@@ -21,7 +21,7 @@ struct BatchExecutor: Sendable {
     let logger: Logger
     let turns: TurnExecutor
 
-    func run(_ batch: Batch, _ basis: Partition.Basis, _ admission: StorageAdmission) async
+    func run(_ batch: Batch, basis: Partition.Basis, admission: StorageAdmission) async
         -> Outcome
     {
         var prepared = PreparedBatch(context.catalog)

@@ -77,7 +77,7 @@ final class BatchProcessor: PartitionComponent {
         case .notResident(let grains):
             do { try await storage.load(grains) } catch { return error }
             return await runNow(batch, producer)
-        case .done(.success(let output)): return await commit(output, batch, producer, epoch: epoch)
+        case .done(.success(let output)): return await commit(output, batch: batch, producer: producer, epoch: epoch)
         // Every record type is registered before a partition is served, so only a bug in Orchestra leads here.
         case .done(.failure(let error)): return .closed("The batch cannot be encoded: \(error)")
         case .blocked(let jobs):
@@ -114,7 +114,7 @@ final class BatchProcessor: PartitionComponent {
 
     /// Commits and publishes a batch's output. `epoch` is the lease's epoch at the time when the turns started.
     private func commit(
-        _ output: BatchOutput, _ batch: Batch, _ producer: any TransactionSink, epoch: Int
+        _ output: BatchOutput, batch: Batch, producer: any TransactionSink, epoch: Int
     ) async -> KafkaError? {
         let checkpoint = storage.pendingCheckpoint
         if let transaction = output.transaction {
@@ -183,8 +183,10 @@ final class BatchProcessor: PartitionComponent {
             context.metrics.turnTime.recordNanoseconds((context.clocks.monotonic() - start.instant).nanoseconds)
         }
         requestTick()
-        if batch.fits(in: PartitionHost.smallSize) { return await batches.run(batch, basis, admission) }
-        return await executor.offload { [batches] in await batches.run(batch, basis, admission) }
+        if batch.fits(in: PartitionHost.smallSize) {
+            return await batches.run(batch, basis: basis, admission: admission)
+        }
+        return await executor.offload { [batches] in await batches.run(batch, basis: basis, admission: admission) }
     }
 
     // MARK: Delays and failures

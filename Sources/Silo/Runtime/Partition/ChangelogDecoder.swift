@@ -67,11 +67,11 @@ struct ChangelogDecoder: Sendable {
         switch key {
         case .claim(let silo):
             var claim: PartitionClaim?
-            if let value = encoded { claim = try await own(PartitionClaim.self, value, record) }
+            if let value = encoded { claim = try await decodeOwn(PartitionClaim.self, from: value, record: record) }
             return .claim(silo: silo, claim, offset: offset ?? 0)
         case .progress:
             guard let value = encoded else { return nil }
-            return .progress(try await own(PartitionProgress.self, value, record))
+            return .progress(try await decodeOwn(PartitionProgress.self, from: value, record: record))
         case .grain(let grain):
             guard let value = encoded else { return .grain(grain, nil) }
             do {
@@ -82,10 +82,11 @@ struct ChangelogDecoder: Sendable {
             }
         case .replies:
             guard let value = encoded else { return .replies(key, nil) }
-            return .replies(key, ReplyPage(key, try await own(RecordedReplies.self, value, record)))
+            return .replies(key, ReplyPage(key, try await decodeOwn(RecordedReplies.self, from: value, record: record)))
         case .elements(let list, let first):
             guard let value = encoded else { return .elements(list, first: first, nil) }
-            return .elements(list, first: first, try await own(ListElements.self, value, record).elements)
+            return .elements(
+                list, first: first, try await decodeOwn(ListElements.self, from: value, record: record).elements)
         case .unknown(let key):
             logger.warning(
                 "Ignoring a changelog key that is unknown to this version",
@@ -101,7 +102,9 @@ struct ChangelogDecoder: Sendable {
     }
 
     /// Decodes one of the partition's own records, without which it cannot be served.
-    private func own<R: AvroRecord>(_: R.Type, _ value: Bytes, _ record: @autoclosure () -> String) async throws -> R {
+    private func decodeOwn<R: AvroRecord>(_: R.Type, from value: Bytes, record: @autoclosure () -> String) async throws
+        -> R
+    {
         do {
             return try await fetched(R.self, value)
         } catch let error as AvroError {

@@ -36,8 +36,8 @@ final class DurableGrainCalls: PartitionComponent {
             throw OrchestraError(.unimplemented, "No grain has the type \"\(request.grain.type)\" on this silo.")
         }
         switch request.kind {
-        case .command: return try await command(request, kind, deadline)
-        case .query, .read: return try await query(request, kind, deadline)
+        case .command: return try await command(request, kind: kind, deadline: deadline)
+        case .query, .read: return try await query(request, kind: kind, deadline: deadline)
         }
     }
 
@@ -92,7 +92,7 @@ final class DurableGrainCalls: PartitionComponent {
     }
 
     private func command(
-        _ request: GrainCallRequest, _ kind: any DurableKind, _ deadline: ContinuousClock.Instant
+        _ request: GrainCallRequest, kind: any DurableKind, deadline: ContinuousClock.Instant
     ) async throws(OrchestraError) -> GrainCallReply {
         var hasReadEnds = false
         while true {
@@ -113,7 +113,7 @@ final class DurableGrainCalls: PartitionComponent {
     // MARK: Queries
 
     private func query(
-        _ request: GrainCallRequest, _ kind: any DurableKind, _ deadline: ContinuousClock.Instant
+        _ request: GrainCallRequest, kind: any DurableKind, deadline: ContinuousClock.Instant
     ) async throws(OrchestraError) -> GrainCallReply {
         guard kind.hasQuery(request.method) else {
             throw .noHandler("query", request.method, of: "grain type \(kind.type)", has: kind.queries)
@@ -150,11 +150,13 @@ final class DurableGrainCalls: PartitionComponent {
                 }
                 let evaluator = QueryEvaluator(runtime: runtime)
                 let answer =
-                    if isQuick(request, kind, record, lists) {
-                        await evaluator.answer(request, kind, reading, record, live, lists)
+                    if isQuick(request, kind: kind, record: record, lists: lists) {
+                        await evaluator.answer(
+                            request, kind: kind, reading: reading, record: record, live: live, lists: lists)
                     } else {
                         await executor.offload { [request] in
-                            await evaluator.answer(request, kind, reading, record, live, lists)
+                            await evaluator.answer(
+                                request, kind: kind, reading: reading, record: record, live: live, lists: lists)
                         }
                     }
                 // The lease is checked after the state was read, which proves that no other silo had changed the state.
@@ -177,7 +179,7 @@ final class DurableGrainCalls: PartitionComponent {
     /// Returns whether a query can run on the silo's executor, because it runs no application code and reads little
     /// data.
     private func isQuick(
-        _ request: GrainCallRequest, _ kind: any DurableKind, _ record: GrainStateRecord?, _ lists: ListStore
+        _ request: GrainCallRequest, kind: any DurableKind, record: GrainStateRecord?, lists: ListStore
     ) -> Bool {
         let room = PartitionHost.smallSize - request.payload.count - Int(record?.uncompressedSize ?? 0)
         return kind.environment.options.boundsItsWork && lists.fits(in: room)

@@ -34,7 +34,7 @@ final class InMemoryGrainCalls: PartitionComponent {
         let deadline = try deadline(of: request, at: now)
         guard request.kind == .command else {
             guard let found = try queryState(request, kind, at: now, in: epoch) else { return nil }
-            return try runner.query(request, kind, found)
+            return try runner.query(request, kind: kind, found: found)
         }
         guard kind.runsImmediately(.command(request.method)) == true, hasLease(in: epoch) else { return nil }
         try request.checkForCycle()
@@ -47,7 +47,7 @@ final class InMemoryGrainCalls: PartitionComponent {
         let end = context.clocks.monotonic()
         kind.latency.record(end - now)
         if end >= deadline { result = .failure(OrchestraError.late(request)) }
-        guard let answer = finish(start, result, turn, at: end) else { throw .lost(request) }
+        guard let answer = finish(start, result: result, turn: turn, at: end) else { throw .lost(request) }
         let reply = try answer.get()
         guard hasLease(in: epoch) else { throw InMemoryGrainCalls.ranWithoutLease(request) }
         return reply
@@ -61,11 +61,11 @@ final class InMemoryGrainCalls: PartitionComponent {
         let epoch = epoch
         guard request.kind == .command else {
             while true {
-                try await waitForLease(request, epoch, deadline)
+                try await waitForLease(request, epoch: epoch, deadline: deadline)
                 let now = context.clocks.monotonic()
                 if let found = try queryState(request, kind, at: now, in: epoch) {
                     return try await executor.offload { [runner] () throws(OrchestraError) in
-                        try runner.query(request, kind, found)
+                        try runner.query(request, kind: kind, found: found)
                     }
                 }
                 let wait = try partition.wait(inMemory: request, until: deadline)
@@ -77,14 +77,14 @@ final class InMemoryGrainCalls: PartitionComponent {
             throw .noHandler("command", request.method, of: "in-memory grain \(kind.type)", has: kind.commands)
         }
         try request.checkForCycle()
-        try await waitForLease(request, epoch, deadline)
+        try await waitForLease(request, epoch: epoch, deadline: deadline)
         let reply = try await reply(to: request, until: deadline) { call throws(OrchestraError) in
             if let start = try partition.add(inMemory: call, at: context.clocks.monotonic()) { begin(start, kind) }
             requestTick()
         }
         // If another silo may have served the partition in the meantime, the reply is not authoritative.
         do throws(OrchestraError) {
-            try await waitForLease(request, epoch, deadline)
+            try await waitForLease(request, epoch: epoch, deadline: deadline)
         } catch {
             throw InMemoryGrainCalls.ranWithoutLease(request, error)
         }
@@ -115,7 +115,7 @@ final class InMemoryGrainCalls: PartitionComponent {
     }
 
     private func waitForLease(
-        _ request: GrainCallRequest, _ epoch: Int, _ deadline: ContinuousClock.Instant
+        _ request: GrainCallRequest, epoch: Int, deadline: ContinuousClock.Instant
     ) async throws(OrchestraError) {
         while !hasLease(in: epoch) {
             guard self.epoch == epoch, await context.lease.waitUntilHeld(deadline: deadline) else {
@@ -140,7 +140,7 @@ final class InMemoryGrainCalls: PartitionComponent {
     private func begin(_ start: InMemoryActivations.Start, _ kind: any InMemoryKind) {
         guard let call = start.call else { return }
         let task = Task(executorPreference: context.taskExecutor) { @concurrent [runner, runtime] in
-            await runner.run(start, call, kind, in: runtime)
+            await runner.run(start, call: call, kind: kind, in: runtime)
         }
         if !partition.inMemory.runs(start, in: task) { task.cancel() }
     }
@@ -149,7 +149,7 @@ final class InMemoryGrainCalls: PartitionComponent {
     ///
     /// - Returns: The turn's result, or `nil` if the turn was abandoned.
     func finish(
-        _ start: InMemoryActivations.Start, _ result: Result<HandlerResult, any Error>, _ turn: InMemoryTurn,
+        _ start: InMemoryActivations.Start, result: Result<HandlerResult, any Error>, turn: InMemoryTurn,
         at now: ContinuousClock.Instant
     ) -> Result<GrainCallReply, OrchestraError>? {
         let end: InMemoryActivations.End =

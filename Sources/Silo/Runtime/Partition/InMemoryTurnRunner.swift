@@ -12,7 +12,7 @@ final class InMemoryTurnRunner: Sendable {
     }
 
     func query(
-        _ request: GrainCallRequest, _ kind: any InMemoryKind, _ found: (grain: (any Grain)?, version: UInt64)
+        _ request: GrainCallRequest, kind: any InMemoryKind, found: (grain: (any Grain)?, version: UInt64)
     ) throws(OrchestraError) -> GrainCallReply {
         let (grain, version) = found
         let now = context.clocks.monotonic()
@@ -31,7 +31,7 @@ final class InMemoryTurnRunner: Sendable {
     }
 
     func run(
-        _ start: InMemoryActivations.Start, _ call: PendingCall, _ kind: any InMemoryKind, in runtime: PartitionRuntime
+        _ start: InMemoryActivations.Start, call: PendingCall, kind: any InMemoryKind, in runtime: PartitionRuntime
     )
         async
     {
@@ -50,7 +50,9 @@ final class InMemoryTurnRunner: Sendable {
         let end = context.clocks.monotonic()
         if kind.runsImmediately(.command(request.method)) == true { kind.latency.record(end - began) }
         if end >= call.deadline { result = .failure(OrchestraError.late(request)) }
-        if let answer = await runtime.finishInMemoryTurn(start, result, turn, at: end) { call.answer(answer) }
+        if let answer = await runtime.finishInMemoryTurn(start, result: result, turn: turn, at: end) {
+            call.answer(answer)
+        }
     }
 
     func makeTurn(

@@ -114,10 +114,10 @@ actor PartitionRuntime: SiloActor {
     }
 
     func finishInMemoryTurn(
-        _ start: InMemoryActivations.Start, _ result: Result<HandlerResult, any Error>, _ turn: InMemoryTurn,
+        _ start: InMemoryActivations.Start, result: Result<HandlerResult, any Error>, turn: InMemoryTurn,
         at now: ContinuousClock.Instant
     ) -> Result<GrainCallReply, OrchestraError>? {
-        inMemoryCalls.finish(start, result, turn, at: now)
+        inMemoryCalls.finish(start, result: result, turn: turn, at: now)
     }
 
     // MARK: Starting and stopping

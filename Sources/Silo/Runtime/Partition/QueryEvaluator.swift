@@ -9,10 +9,10 @@ struct QueryEvaluator: Sendable {
 
     /// Evaluates a query. The result is `nil` if the grain has no answer yet.
     func answer(
-        _ request: GrainCallRequest, _ kind: any DurableKind, _ reading: ReadElements?, _ record: GrainStateRecord?,
-        _ live: (any Grain)?, _ lists: ListStore
+        _ request: GrainCallRequest, kind: any DurableKind, reading: ReadElements?, record: GrainStateRecord?,
+        live: (any Grain)?, lists: ListStore
     ) async -> Result<GrainCallReply?, OrchestraError> {
-        let elements = record.flatMap { reading?.read(lists, request.grain, $0) } ?? []
+        let elements = record.flatMap { reading?.read(from: lists, grain: request.grain, record: $0) } ?? []
         if let reading, request.method == ReadElements.name {
             do {
                 if let record { try await authorizeListRead(request, kind: kind, record: record, live: live) }
@@ -23,7 +23,12 @@ struct QueryEvaluator: Sendable {
         }
         let version = UInt64(clamping: record?.version ?? 0)
         do {
-            let grain = if let record { try await decoded(request.grain, kind, record, live) } else { kind.initial() }
+            let grain =
+                if let record {
+                    try await decoded(request.grain, kind: kind, record: record, live: live)
+                } else {
+                    kind.initial()
+                }
             let context = QueryContext(
                 grain: request.grain, version: version, caller: request.caller.visiting(request.grain.key),
                 elements: elements)
@@ -45,7 +50,7 @@ struct QueryEvaluator: Sendable {
         _ request: GrainCallRequest, kind: any DurableKind, record: GrainStateRecord, live: (any Grain)?
     ) async throws {
         guard request.caller.isDirect, let authorize = kind.environment.options.authorizeListRead else { return }
-        let grain = try await decoded(request.grain, kind, record, live)
+        let grain = try await decoded(request.grain, kind: kind, record: record, live: live)
         let context = QueryContext(
             grain: request.grain, version: UInt64(clamping: record.version),
             caller: request.caller.visiting(request.grain.key))
@@ -53,7 +58,7 @@ struct QueryEvaluator: Sendable {
     }
 
     private func decoded(
-        _ grain: GrainID, _ kind: any DurableKind, _ record: GrainStateRecord, _ live: (any Grain)?
+        _ grain: GrainID, kind: any DurableKind, record: GrainStateRecord, live: (any Grain)?
     ) async throws -> any Grain {
         if let live { return live }
         guard let state = try EncodedState(record) else { return kind.initial() }

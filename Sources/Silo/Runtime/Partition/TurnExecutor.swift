@@ -205,7 +205,7 @@ final class TurnExecutor: Sendable {
         while let (index, start) = nextInQueue(runner) {
             var job = start
             let isFinished = job.runImmediately { self.keep($0, at: index, runner) }
-            settle(index, &job, runner, isFinished: isFinished)
+            settle(index, job: &job, runner: runner, isFinished: isFinished)
         }
         end(runner)
     }
@@ -216,7 +216,7 @@ final class TurnExecutor: Sendable {
             // The sleep is cancelled if the turn is abandoned. The rest of this task's work is then ignored.
             try? await clocks.sleep(pause)
         }
-        settle(index, &job, runner, isFinished: true)
+        settle(index, job: &job, runner: runner, isFinished: true)
         end(runner)
     }
 
@@ -243,7 +243,7 @@ final class TurnExecutor: Sendable {
         return start.advanced(by: turnTime)
     }
 
-    private func settle(_ index: Int, _ job: inout GrainJob, _ runner: Int, isFinished: Bool) {
+    private func settle(_ index: Int, job: inout GrainJob, runner: Int, isFinished: Bool) {
         let finished = state.withLock { state -> Finished? in
             guard state.isCurrent(runner, index) else { return nil }
             // Swapping avoids a copy, and the old value is released outside the lock.

@@ -8,7 +8,7 @@ extension Silo {
     private static let searchTimeout = Duration.seconds(2)
 
     nonisolated func search(
-        _ wanted: GrainSearch, _ request: GrainCallRequest, _ partitions: SiloPartitions
+        _ wanted: GrainSearch, request: GrainCallRequest, partitions: SiloPartitions
     ) async throws(OrchestraError) -> GrainCallReply {
         guard (1...1_000).contains(wanted.limit) else {
             throw OrchestraError(

@@ -269,8 +269,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
     }
 
     private func makePartitions(
-        _ log: any SiloLog, _ sharedProducer: SharedProducer, _ heartbeats: Heartbeats, _ lease: ServingLease,
-        _ time: TimeKeeper
+        log: any SiloLog, sharedProducer: SharedProducer, heartbeats: Heartbeats, lease: ServingLease, time: TimeKeeper
     ) -> SiloPartitions {
         let configuration = configuration
         let logger = logger
@@ -355,7 +354,8 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
             open: { () async throws(KafkaError) in try await log.openHeartbeats() }, codec: codec, lease: lease,
             logger: logger, superseded: { sharedProducer.assumeIsolated { $0.supersede() } },
             livenessDidChange: { time.assumeIsolated { $0.requestReconcile() } })
-        let partitions = makePartitions(log, sharedProducer, heartbeats, lease, time)
+        let partitions = makePartitions(
+            log: log, sharedProducer: sharedProducer, heartbeats: heartbeats, lease: lease, time: time)
         await sharedProducer.onEndOfEpoch { error in
             lease.assumeIsolated { $0.revoke() }
             partitions.assumeIsolated { $0.endEpoch(error) }
@@ -463,7 +463,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
     package func handle(_ request: GrainCallRequest) async throws(OrchestraError) -> GrainCallReply {
         let partitions = try startedPartitions()
         if request.grain.type == SiloMessage.grainType {
-            return try await answer(request, try SiloMessage(request), partitions)
+            return try await answer(request, message: try SiloMessage(request), partitions: partitions)
         }
         let partition = partitioner.partition(of: request.grain)
         let deadline = configuration.clocks.monotonic() + min(request.timeLeft, .seconds(86_400))
@@ -550,7 +550,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
     }
 
     private func answer(
-        _ request: GrainCallRequest, _ message: SiloMessage, _ partitions: SiloPartitions
+        _ request: GrainCallRequest, message: SiloMessage, partitions: SiloPartitions
     ) async throws(OrchestraError) -> GrainCallReply {
         switch message {
         case .release(let release): return try ReleaseReply(isReleased: await partitions.release(release)).reply()
@@ -558,7 +558,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
             return GrainCallReply(version: 0, payload: try MessageCoding.encode(partitionReports))
         case .search(let wanted):
             return try await executor.offload { () async throws(OrchestraError) in
-                try await self.search(wanted, request, partitions)
+                try await self.search(wanted, request: request, partitions: partitions)
             }
         case .pause(let pause):
             try await self.pause(pause, partitions)

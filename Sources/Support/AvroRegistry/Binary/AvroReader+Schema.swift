@@ -1,6 +1,6 @@
 import OrchestraAvro
 
-/// A limit on the number of values that one generic decode may create. See ``AvroReader/check(_:_:_:)``.
+/// A limit on the number of values that one generic decode may create. See ``AvroReader/check(_:definitions:budget:)``.
 struct DecodingBudget {
     /// The number of values that the decoder may still create.
     ///
@@ -20,7 +20,7 @@ extension AvroReader {
     /// strings must be valid UTF-8. The nesting depth and the number of values are limited. avro-c performs few of
     /// these checks, so it only receives data that has passed this validation.
     mutating func check(
-        _ type: AvroType, _ definitions: [AvroDefinition], _ budget: inout DecodingBudget
+        _ type: AvroType, definitions: [AvroDefinition], budget: inout DecodingBudget
     ) throws(AvroError) {
         budget.values -= 1
         guard budget.values >= 0 else {
@@ -30,11 +30,11 @@ extension AvroReader {
         case .primitive(let primitive, _): try check(primitive)
         case .union(let branches):
             let branch = try readBranch(count: branches.count)
-            try check(branches[branch], definitions, &budget)
+            try check(branches[branch], definitions: definitions, budget: &budget)
         case .array(let element):
             var remainingBudget = budget
             try readBlocks { (reader: inout AvroReader) throws(AvroError) in
-                try reader.check(element, definitions, &remainingBudget)
+                try reader.check(element, definitions: definitions, budget: &remainingBudget)
             }
             budget = remainingBudget
         case .map(let element):
@@ -43,10 +43,10 @@ extension AvroReader {
             try readBlocks { (reader: inout AvroReader) throws(AvroError) in
                 let key = try reader.readMapKey()
                 guard keys.insert(key).inserted else { throw reader.duplicateKeyError(key) }
-                try reader.check(element, definitions, &remainingBudget)
+                try reader.check(element, definitions: definitions, budget: &remainingBudget)
             }
             budget = remainingBudget
-        case .named(let index): try check(definitions[index], definitions, &budget)
+        case .named(let index): try check(definitions[index], definitions: definitions, budget: &budget)
         }
     }
 
@@ -64,7 +64,7 @@ extension AvroReader {
     }
 
     private mutating func check(
-        _ definition: AvroDefinition, _ definitions: [AvroDefinition], _ budget: inout DecodingBudget
+        _ definition: AvroDefinition, definitions: [AvroDefinition], budget: inout DecodingBudget
     ) throws(AvroError) {
         switch definition.shape {
         case .enumeration(let symbols, _): _ = try readEnumeration(count: symbols.count)
@@ -74,7 +74,7 @@ extension AvroReader {
             try nested { (reader: inout AvroReader) throws(AvroError) in
                 for field in fields {
                     do throws(AvroError) {
-                        try reader.check(field.type, definitions, &remainingBudget)
+                        try reader.check(field.type, definitions: definitions, budget: &remainingBudget)
                     } catch {
                         throw error.at("field \"\(field.name)\"")
                     }

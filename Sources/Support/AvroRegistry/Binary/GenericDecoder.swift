@@ -4,8 +4,9 @@ package import OrchestraCore
 
 /// A decoder that uses avro-c to convert data of any schema into an ``AvroValue``.
 ///
-/// avro-c trusts its input, so ``AvroReader/check(_:_:_:)`` validates the data first. avro-c also rejects some valid
-/// schemas, so it receives the canonical form with placeholders for the empty types that it cannot handle.
+/// avro-c trusts its input, so ``AvroReader/check(_:definitions:budget:)`` validates the data first. avro-c also
+/// rejects some valid schemas, so it receives the canonical form with placeholders for the empty types that it cannot
+/// handle.
 package final class GenericDecoder: @unchecked Sendable {
     // The two C handles are safe to share between threads. avro-c never modifies a schema or a generic class after
     // creating it, its reference counts are atomic, and each call to `decode` uses its own value and reader.
@@ -44,7 +45,7 @@ package final class GenericDecoder: @unchecked Sendable {
     package func decode(_ bytes: Bytes) throws(AvroError) -> AvroValue {
         var checker = AvroReader(bytes)
         var budget = DecodingBudget(byteCount: bytes.count)
-        try checker.check(schema.root, schema.definitions, &budget)
+        try checker.check(schema.root, definitions: schema.definitions, budget: &budget)
         try checker.finish()
         var value = avro_value_t()
         guard avro_generic_value_new(valueClass, &value) == 0 else { throw failure("create a value") }

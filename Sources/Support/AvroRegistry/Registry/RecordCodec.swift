@@ -104,7 +104,7 @@ package final class RecordCodec: Sendable {
     ) async throws(AvroError) -> Record {
         let id = try RecordCodec.schemaID(in: bytes)
         let route = try await route(type, id)
-        return try run(route, type, bytes, id)
+        return try run(route, as: type, bytes: bytes, id: id)
     }
 
     /// Decodes a record synchronously if the writer's schema is already cached.
@@ -115,7 +115,7 @@ package final class RecordCodec: Sendable {
     ) throws(AvroError) -> Record? {
         let id = try RecordCodec.schemaID(in: bytes)
         guard let route = try knownRoute(type, id) else { return nil }
-        return try run(route, type, bytes, id)
+        return try run(route, as: type, bytes: bytes, id: id)
     }
 
     /// Returns the ID of the writer's schema from the header of a record.
@@ -137,7 +137,7 @@ package final class RecordCodec: Sendable {
     // MARK: Routes
 
     private func run<Record: AvroRecord>(
-        _ route: Route, _: Record.Type, _ bytes: Bytes, _ id: Int32
+        _ route: Route, as _: Record.Type, bytes: Bytes, id: Int32
     ) throws(AvroError) -> Record {
         do throws(AvroError) {
             switch route {
@@ -160,13 +160,13 @@ package final class RecordCodec: Sendable {
         let key = RouteKey(type: ObjectIdentifier(type), schemaID: id)
         if let route = state.withLock({ $0.routes[key] }) { return route }
         guard let writer = registry.cachedSchema(id: id) else { return nil }
-        return try makeRoute(key, type, writer)
+        return try makeRoute(key, type: type, writer: writer)
     }
 
     private func route<Record: AvroRecord>(_ type: Record.Type, _ id: Int32) async throws(AvroError) -> Route {
         if let route = try knownRoute(type, id) { return route }
         let writer = try await writerSchema(id)
-        return try makeRoute(RouteKey(type: ObjectIdentifier(type), schemaID: id), type, writer)
+        return try makeRoute(RouteKey(type: ObjectIdentifier(type), schemaID: id), type: type, writer: writer)
     }
 
     private func writerSchema(_ id: Int32) async throws(AvroError) -> AvroSchema {
@@ -182,7 +182,7 @@ package final class RecordCodec: Sendable {
     }
 
     private func makeRoute<Record: AvroRecord>(
-        _ key: RouteKey, _ type: Record.Type, _ writer: AvroSchema
+        _ key: RouteKey, type: Record.Type, writer: AvroSchema
     ) throws(AvroError) -> Route {
         let reader = try readerSchema(type)
         let route: Route

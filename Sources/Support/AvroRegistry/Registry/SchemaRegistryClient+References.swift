@@ -17,13 +17,14 @@ extension SchemaRegistryClient {
         var seen: Set<Reference> = []
         var texts: [String] = []
         try await collect(
-            RegistryTransport.references(response, operation: operation), &seen, &texts, operation: operation)
+            RegistryTransport.references(response, operation: operation), seen: &seen, texts: &texts,
+            operation: operation)
         return try RegistryTransport.schema(response, referenced: texts, operation: operation)
     }
 
     /// Fetches the referenced schemas recursively and appends them to `texts` in dependency order.
     private func collect(
-        _ references: [Reference], _ seen: inout Set<Reference>, _ texts: inout [String], operation: String
+        _ references: [Reference], seen: inout Set<Reference>, texts: inout [String], operation: String
     ) async throws(OrchestraError) {
         for reference in references {
             guard seen.insert(reference).inserted else { continue }
@@ -39,7 +40,8 @@ extension SchemaRegistryClient {
             let step = "\(operation) (fetching its reference to \(reference.subject) version \(reference.version))"
             let response = try await transport.call("GET", path, operation: step)
             try await collect(
-                RegistryTransport.references(response, operation: step), &seen, &texts, operation: operation)
+                RegistryTransport.references(response, operation: step), seen: &seen, texts: &texts,
+                operation: operation)
             texts.append(try RegistryTransport.schemaText(response, operation: step))
         }
     }

@@ -8,7 +8,7 @@ enum CanonicalForm {
     static func text(of type: AvroType, _ definitions: [AvroDefinition], fillingEmptyTypes: Bool = false) -> String {
         var defined: Set<Int> = []
         let complete = fillingEmptyTypes ? definitions.map(filled) : definitions
-        return text(type, complete, &defined)
+        return text(of: type, definitions: complete, defined: &defined)
     }
 
     private static func filled(_ definition: AvroDefinition) -> AvroDefinition {
@@ -24,13 +24,17 @@ enum CanonicalForm {
         return definition
     }
 
-    private static func text(_ type: AvroType, _ definitions: [AvroDefinition], _ defined: inout Set<Int>) -> String {
+    private static func text(of type: AvroType, definitions: [AvroDefinition], defined: inout Set<Int>) -> String {
         switch type {
         case .primitive(let primitive, _): return "\"\(primitive.rawValue)\""
-        case .array(let element): return "{\"type\":\"array\",\"items\":\(text(element, definitions, &defined))}"
-        case .map(let element): return "{\"type\":\"map\",\"values\":\(text(element, definitions, &defined))}"
+        case .array(let element):
+            return "{\"type\":\"array\",\"items\":\(text(of: element, definitions: definitions, defined: &defined))}"
+        case .map(let element):
+            return "{\"type\":\"map\",\"values\":\(text(of: element, definitions: definitions, defined: &defined))}"
         case .union(let branches):
-            return "[" + branches.map { text($0, definitions, &defined) }.joined(separator: ",") + "]"
+            return "["
+                + branches.map { text(of: $0, definitions: definitions, defined: &defined) }.joined(separator: ",")
+                + "]"
         case .named(let index):
             let definition = definitions[index]
             guard defined.insert(index).inserted else { return "\"\(definition.name)\"" }
@@ -40,8 +44,9 @@ enum CanonicalForm {
             case .enumeration(let symbols, _):
                 return head + "\"symbols\":[" + symbols.map { "\"\($0)\"" }.joined(separator: ",") + "]}"
             case .record(let fields):
-                let texts = fields.map {
-                    "{\"name\":\"\($0.name)\",\"type\":\(text($0.type, definitions, &defined))}"
+                let texts = fields.map { field -> String in
+                    let fieldType = text(of: field.type, definitions: definitions, defined: &defined)
+                    return "{\"name\":\"\(field.name)\",\"type\":\(fieldType)}"
                 }
                 return head + "\"fields\":[" + texts.joined(separator: ",") + "]}"
             }

@@ -108,11 +108,12 @@ private struct CompatibilityCheck {
         case (.union, _):
             return compareUnion(readerType, writerType, path: path)
         case (.primitive(let to, _), .primitive(let from, _)):
-            return to == from || to.accepts(promotionOf: from) ? [] : [mismatch(readerType, writerType, path)]
+            return to == from || to.accepts(promotionOf: from)
+                ? [] : [mismatch(reader: readerType, writer: writerType, path: path)]
         case (.array(let to), .array(let from)): return compare(to, from, path: path + "/items")
         case (.map(let to), .map(let from)): return compare(to, from, path: path + "/values")
         case (.named(let to), .named(let from)): return compareNamed(to, from, path: path)
-        default: return [mismatch(readerType, writerType, path)]
+        default: return [mismatch(reader: readerType, writer: writerType, path: path)]
         }
     }
 
@@ -192,7 +193,8 @@ private struct CompatibilityCheck {
         return found
     }
 
-    private func mismatch(_ readerType: AvroType, _ writerType: AvroType, _ path: String) -> AvroIncompatibility {
+    private func mismatch(reader readerType: AvroType, writer writerType: AvroType, path: String) -> AvroIncompatibility
+    {
         let expected = reader.describe(readerType)
         let found = writer.describe(writerType)
         return AvroIncompatibility(

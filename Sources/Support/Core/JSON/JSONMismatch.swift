@@ -12,14 +12,17 @@ struct JSONMismatch: Error, CustomStringConvertible {
     init<Value: Decodable>(_ error: any Error, of type: Value.Type, text: Bytes) {
         do throws(JSONParseError) {
             let document = try JSONValue(parsing: text)
-            description = Explanation(type: type, document: document).text(JSONMismatch.exact(error, type, text))
+            description = Explanation(type: type, document: document).text(
+                JSONMismatch.exact(error, decoding: type, from: text))
         } catch {
             description = "\(type) cannot be decoded from invalid JSON: \(error)"
         }
     }
 
     /// Decodes again to find the coding path of an out-of-range number, which Foundation's decoder omits.
-    private static func exact<Value: Decodable>(_ error: any Error, _ type: Value.Type, _ text: Bytes) -> any Error {
+    private static func exact<Value: Decodable>(_ error: any Error, decoding type: Value.Type, from text: Bytes)
+        -> any Error
+    {
         guard case DecodingError.dataCorrupted(let context) = error, context.codingPath.isEmpty else { return error }
         do {
             _ = try JSONCoder.decoder.withDecoder(of: Data(text)) { decoder in

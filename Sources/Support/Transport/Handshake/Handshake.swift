@@ -172,13 +172,13 @@ package struct Handshake: Sendable {
     }
 
     private mutating func checkProof(_ frame: Frame, of peer: RemoteNode) throws(WireError) -> Progress {
-        try check(frame, .proof, of: .dialer, peer)
+        try check(frame, kind: .proof, of: .dialer, peer: peer)
         phase = .proven(peer)
         return .proven(peer)
     }
 
     private mutating func checkWelcome(_ frame: Frame, of peer: RemoteNode) throws(WireError) -> Progress {
-        try check(frame, .welcome, of: .listener, peer)
+        try check(frame, kind: .welcome, of: .listener, peer: peer)
         phase = .opened
         return .opened(peer)
     }
@@ -206,7 +206,7 @@ package struct Handshake: Sendable {
     }
 
     private func check(
-        _ frame: Frame, _ kind: Frame.Kind, of prover: ClusterSecret.Prover, _ peer: RemoteNode
+        _ frame: Frame, kind: Frame.Kind, of prover: ClusterSecret.Prover, peer: RemoteNode
     ) throws(WireError) {
         guard frame.kind == kind else {
             throw WireError(.badKind, "expected the \(prover.rawValue)'s proof, but received a \(frame.kind) frame")

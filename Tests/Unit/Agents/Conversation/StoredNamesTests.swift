@@ -12,6 +12,13 @@ import Testing
         #expect(stored["rehearse"] != nil)
     }
 
+    @Test func anAnnotatedToolReplyIsStoredByPosition() throws {
+        let reply = ToolReply.annotated(text: "Done.", notifications: [], citations: [])
+        let stored = try JSONValue(parsing: Payload(reply).text)
+        let expected: JSONValue = ["annotated": ["_0": "Done.", "_1": [], "_2": []]]
+        #expect(stored == expected)
+    }
+
     @Test func aSubagentCallKeepsItsWorkflowName() {
         #expect(SubagentCall.name == "consultation")
     }

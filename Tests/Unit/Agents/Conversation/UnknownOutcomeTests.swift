@@ -18,7 +18,7 @@ import Testing
 
         init(_ conversation: Conversation) throws {
             entries.append(.started(input: try Payload(conversation)))
-            add(StepRequest("said", .entries), .success("\((conversation.history ?? []).count + 1)"))
+            add(StepRequest("said", kind: .entries), .success("\((conversation.history ?? []).count + 1)"))
         }
 
         mutating func add(_ step: StepRequest, _ result: Result<String, OrchestraError>) {
@@ -29,8 +29,8 @@ import Testing
             entries += [.stepRequested(step), .event(.completion(completion))]
         }
 
-        mutating func ask(_ step: String, _ input: String, _ result: Result<String, OrchestraError>) {
-            add(StepRequest(step, .agent, "desk", input: input, timeout: .hours(1)), result)
+        mutating func ask(_ step: String, input: String, result: Result<String, OrchestraError>) {
+            add(StepRequest(step, kind: .agent, target: "desk", input: input, timeout: .hours(1)), result)
         }
 
         /// Returns the steps that the conversation requests next.
@@ -53,24 +53,25 @@ import Testing
             message: ChatMessage(.assistant, "", toolCalls: [ToolCall(id: "1", name: "pay", arguments: "{}")]),
             limits: AgentLimits(), plans: [plan])
         history.ask(
-            "model 1", #"{"model":{"count":1,"tools":"auto"}}"#,
-            .success(try Payload(ModelResult(outcome: .reply(reply))).text))
+            "model 1", input: #"{"model":{"count":1,"tools":"auto"}}"#,
+            result: .success(try Payload(ModelResult(outcome: .reply(reply))).text))
         return history
     }
 
     @Test(arguments: [OrchestraError.Code.stepTimedOut, .agentFailed])
     func failedStepRequestsOperatorVerdict(code: OrchestraError.Code) async throws {
         var history = try payment()
-        history.ask("pay 1", "{}", .failure(OrchestraError(code, "No worker answered.")))
+        history.ask("pay 1", input: "{}", result: .failure(OrchestraError(code, "No worker answered.")))
         #expect(try await history.next().map(\.name) == ["outcome of pay 1"])
     }
 
     @Test func theOperatorIsAskedUntilTheOutcomeIsKnown() async throws {
         var history = try payment()
-        history.ask("pay 1", "{}", .success(#"{"unknown":{"run":"first"}}"#))
+        history.ask("pay 1", input: "{}", result: .success(#"{"unknown":{"run":"first"}}"#))
         let answer = Approval(isApproved: false)
-        history.add(StepRequest("outcome of pay 1", .approval, "operators"), .success(try Payload(answer).text))
-        history.ask("pay 1, again", "{}", .success(#"{"unknown":{"run":"second"}}"#))
+        history.add(
+            StepRequest("outcome of pay 1", kind: .approval, target: "operators"), .success(try Payload(answer).text))
+        history.ask("pay 1, again", input: "{}", result: .success(#"{"unknown":{"run":"second"}}"#))
         #expect(try await history.next().map(\.name) == ["outcome of pay 1, again"])
     }
 }

@@ -19,23 +19,26 @@ struct KernelTests {
             "p",
             functions: [
                 KernelFunction(
-                    "add", "Adds.", FunctionParameter("a", as: Int.self),
-                    FunctionParameter("b", as: Double.self, default: 0.5),
-                    FunctionParameter("loud", as: Bool?.self), FunctionParameter("order", as: Order?.self)
+                    "add", "Adds.", first: FunctionParameter("a", as: Int.self),
+                    second: FunctionParameter("b", as: Double.self, default: 0.5),
+                    third: FunctionParameter("loud", as: Bool?.self),
+                    fourth: FunctionParameter("order", as: Order?.self)
                 ) { a, b, loud, order in
                     "\(Double(a) + b) \(loud.map(String.init) ?? "-") \(order?.item ?? "-")"
                 }
             ])
         var kernel = Kernel()
         kernel.add(plugin)
-        #expect(try await kernel.invoke("p", "add", ["A": "2"]).text == "2.5 - -")
+        #expect(try await kernel.invoke("p", "add", arguments: ["A": "2"]).text == "2.5 - -")
         #expect(
             try await kernel.invoke(
-                "P", "ADD", ["a": 2, "b": "1", "Loud": "TRUE", "order": ["item": "tea", "count": 2]]
+                "P", "ADD", arguments: ["a": 2, "b": "1", "Loud": "TRUE", "order": ["item": "tea", "count": 2]]
             ).text == "3.0 true tea")
         let missing = await errorOf { () async throws(KernelError) in try await kernel.invoke("p", "add") }
         #expect(missing?.message == "The required argument a of p.add is missing.")
-        let wrong = await errorOf { () async throws(KernelError) in try await kernel.invoke("p", "add", ["a": "two"]) }
+        let wrong = await errorOf { () async throws(KernelError) in
+            try await kernel.invoke("p", "add", arguments: ["a": "two"])
+        }
         #expect(
             wrong?.message == "The argument a of p.add is invalid: expected a whole number, got a string: \"two\"")
         let schema = try #require(plugin.function(named: "add")?.argumentsSchema)
@@ -81,10 +84,10 @@ struct KernelTests {
                 })
         }
         kernel.middleware.append(.toolResult("mark") { _, result, _ in .change("\(result.text)!") })
-        #expect(try await kernel.invoke("text", "upper", ["input": "a"]).text == "AFIRSTSECOND!")
+        #expect(try await kernel.invoke("text", "upper", arguments: ["input": "a"]).text == "AFIRSTSECOND!")
         #expect(log.values == ["first before text-upper", "second before text-upper"])
         kernel.middleware.insert(.toolCall("cache") { _, _ in .respond("cached") }, at: 0)
-        #expect(try await kernel.invoke("text", "upper", ["input": "a"]).text == "cached")
+        #expect(try await kernel.invoke("text", "upper", arguments: ["input": "a"]).text == "cached")
         for decision in [
             Middleware.Decision<String>.reject("No."), .requireApproval(approvers: "a", timeout: .hours(1)),
         ] {
@@ -122,7 +125,7 @@ struct KernelTests {
                 .init(name: "input", isRequired: true), .init(name: "language", defaultValue: "French"),
             ]))
         kernel.add(try KernelPlugin("p", functions: [KernelFunction("translate", prompt: prompt)]))
-        _ = try await kernel.invoke("p", "translate", ["input": "hi"])
+        _ = try await kernel.invoke("p", "translate", arguments: ["input": "hi"])
         #expect(chat.requests.first?.messages == [.user("hi in French")])
         let error = await errorOf { () async throws(KernelError) in try await kernel.invoke("p", "translate") }
         #expect(error?.code == .badArgument)

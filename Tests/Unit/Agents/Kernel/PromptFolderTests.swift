@@ -31,7 +31,7 @@ struct PromptFolderTests {
             var kernel = Kernel(chatCompletion: chat)
             for plugin in try EmbeddedPrompts.plugins() { kernel.add(plugin) }
             try kernel.addPlugins(inFolder: folder)
-            _ = try await kernel.invoke("Text", "Summarize", ["input": "abc"])
+            _ = try await kernel.invoke("Text", "Summarize", arguments: ["input": "abc"])
         }
         #expect(chat.requests.first?.messages == [.user("Kurz: abc")])
     }

@@ -19,7 +19,7 @@ struct AgentWorkerTests {
     @Test("a task becomes a result with the outputs of both functions")
     func summarizer() async throws {
         try await WorkerCluster.with { cluster in
-            try await cluster.withWorker(cluster.configuration(), [.summarizer]) { _ in
+            try await cluster.withWorker(cluster.configuration(), agents: [.summarizer]) { _ in
                 let input = "Ants are strong. Ants are many. We like ants."
                 try await cluster.send([
                     cluster.task("w1", agent: "summarizer", input: input), cluster.task("w2", agent: "somebody else"),
@@ -81,7 +81,8 @@ struct AgentWorkerTests {
             ]
             for record in poison { try await cluster.sendRaw(key: record.key, value: record.value) }
             try await cluster.send([cluster.task("good")], partition: 0)
-            try await cluster.withWorker(cluster.configuration(), [Agent("test", description: "") { $0.input }]) { _ in
+            try await cluster.withWorker(cluster.configuration(), agents: [Agent("test", description: "") { $0.input }])
+            { _ in
                 let results = try await cluster.results(1)
                 #expect(results.keys.sorted() == ["good"])
                 let letters = try await cluster.read("orchestra.dead-letters", "\(poison.count) dead letters") {
@@ -118,7 +119,7 @@ struct AgentWorkerTests {
                 }
                 return "attempt \(context.attempt)"
             }
-            try await cluster.withWorker(cluster.configuration(), [agent]) { _ in
+            try await cluster.withWorker(cluster.configuration(), agents: [agent]) { _ in
                 var flaky = cluster.task("flaky", input: "flaky")
                 flaky.attempts = 2
                 flaky.attemptsLeft = 2
@@ -175,7 +176,7 @@ struct AgentWorkerTests {
             }
             try await cluster.send(
                 [cluster.task("slow", input: "slow")] + (1..<200).map { cluster.task("w\($0)") }, partition: 1)
-            try await cluster.withWorker(cluster.configuration(concurrency: 4), [agent]) { _ in
+            try await cluster.withWorker(cluster.configuration(concurrency: 4), agents: [agent]) { _ in
                 let others = try await cluster.results(199)
                 #expect(others["slow"] == nil)
                 isReleased.store(true, ordering: .relaxed)
@@ -196,7 +197,7 @@ struct AgentWorkerTests {
             let quick = Agent("quick", description: "") { _ in "at once" }
             try await cluster.send((0..<500).map { cluster.task("s\($0)", agent: "slow") }, partition: 1)
             try await cluster.send((0..<10).map { cluster.task("q\($0)", agent: "quick") }, partition: 1)
-            try await cluster.withWorker(cluster.configuration(concurrency: 4), [slow, quick]) { _ in
+            try await cluster.withWorker(cluster.configuration(concurrency: 4), agents: [slow, quick]) { _ in
                 #expect(try await cluster.results(10).values.allSatisfy { $0.output == "at once" })
                 isReleased.store(true, ordering: .relaxed)
                 _ = try await cluster.results(510)
@@ -218,14 +219,15 @@ struct AgentWorkerTests {
             var configuration = cluster.configuration()
             configuration.drainTimeout = .milliseconds(100)
             try await cluster.send((0..<20).map { cluster.task("w\($0)") }, partition: 2)
-            try await cluster.withWorker(configuration, [agent(hangsOn: "w5")]) { _ in _ = try await cluster.results(19)
+            try await cluster.withWorker(configuration, agents: [agent(hangsOn: "w5")]) { _ in
+                _ = try await cluster.results(19)
             }
             let asked = Recorder<String>()
             configuration.isAwaited = { task in
                 asked.append(task.workflowId)
                 return task.workflowId == "w5"
             }
-            try await cluster.withWorker(configuration, [agent(hangsOn: "")]) { _ in
+            try await cluster.withWorker(configuration, agents: [agent(hangsOn: "")]) { _ in
                 _ = try await cluster.results(20)
                 try await cluster.send([cluster.task("new")], partition: 2)
                 _ = try await cluster.results(21)
@@ -250,10 +252,10 @@ struct AgentWorkerTests {
             configuration.drainTimeout = .milliseconds(100)
             let tasks = (0..<20).map { cluster.task("w\($0)") }
             try await cluster.send(tasks, partition: 2)
-            try await cluster.withWorker(configuration, [agent("first", hangsOn: ["w10"])]) { _ in
+            try await cluster.withWorker(configuration, agents: [agent("first", hangsOn: ["w10"])]) { _ in
                 _ = try await cluster.results(19)
             }
-            try await cluster.withWorker(configuration, [agent("second", hangsOn: [])]) { _ in
+            try await cluster.withWorker(configuration, agents: [agent("second", hangsOn: [])]) { _ in
                 let results = try await cluster.results(20)
                 #expect(results["w10"]?.output == "second")
             }
@@ -266,7 +268,7 @@ struct AgentWorkerTests {
     func brokerOutage() async throws {
         try await WorkerCluster.with { cluster in
             let held = HeldAgent()
-            try await cluster.withWorker(cluster.configuration(concurrency: 4), [held.agent]) { _ in
+            try await cluster.withWorker(cluster.configuration(concurrency: 4), agents: [held.agent]) { _ in
                 try await cluster.send((0..<20).map { cluster.task("w\($0)") })
                 try await eventually("four tasks run") { held.begun >= 4 }
                 await cluster.stop()
@@ -284,7 +286,7 @@ struct AgentWorkerTests {
             let held = HeldAgent()
             // Send the tasks first, so that the worker's first poll returns all of them.
             try await cluster.send((0..<12).map { cluster.task("w\($0)") }, partition: 0)
-            try await cluster.withWorker(cluster.configuration(concurrency: 1), [held.agent]) { _ in
+            try await cluster.withWorker(cluster.configuration(concurrency: 1), agents: [held.agent]) { _ in
                 try await eventually("one task runs") { held.begun == 1 }
                 await cluster.stop()
                 held.release()
@@ -303,7 +305,7 @@ struct AgentWorkerTests {
         try await WorkerCluster.with { cluster in
             await cluster.stop()
             async let work: Void = cluster.withWorker(
-                cluster.configuration(), [Agent("test", description: "") { $0.input }]
+                cluster.configuration(), agents: [Agent("test", description: "") { $0.input }]
             ) { _ in
                 try await cluster.send([cluster.task("w", input: "made it")])
                 let results = try await cluster.results(1)
@@ -327,10 +329,10 @@ struct AgentWorkerTests {
             var configuration = cluster.configuration("agent-1")
             configuration.revocationGrace = .milliseconds(50)
             // Range assignment gives partition 0 to the member whose id comes first, before and after.
-            try await cluster.withWorker(configuration, [agent]) { _ in
+            try await cluster.withWorker(configuration, agents: [agent]) { _ in
                 try await cluster.send([cluster.task("long")], partition: 0)
                 try await eventually("the task runs") { runs.values == ["long"] }
-                try await cluster.withWorker(cluster.configuration("agent-2"), [agent]) { _ in
+                try await cluster.withWorker(cluster.configuration("agent-2"), agents: [agent]) { _ in
                     isReleased.store(true, ordering: .relaxed)
                     let results = try await cluster.results(1)
                     #expect(results["long"]?.worker == "agent-1")
@@ -347,9 +349,9 @@ struct AgentWorkerTests {
                 try await Task.sleep(for: .milliseconds(3))
                 return "ok"
             }
-            try await cluster.withWorker(cluster.configuration("agent-1"), [agent]) { _ in
+            try await cluster.withWorker(cluster.configuration("agent-1"), agents: [agent]) { _ in
                 try await cluster.send((0..<300).map { cluster.task("a\($0)") })
-                try await cluster.withWorker(cluster.configuration("agent-2"), [agent]) { _ in
+                try await cluster.withWorker(cluster.configuration("agent-2"), agents: [agent]) { _ in
                     try await cluster.send((0..<300).map { cluster.task("b\($0)") })
                     let results = try await cluster.results(600)
                     #expect(Set(results.values.map(\.worker)) == ["agent-1", "agent-2"])
@@ -364,7 +366,7 @@ struct AgentWorkerTests {
     func readiness() async throws {
         try await WorkerCluster.with { cluster in
             let agent = Agent("test", description: "") { $0.input }
-            try await cluster.withWorker(cluster.configuration("agent-1"), [agent]) { worker in
+            try await cluster.withWorker(cluster.configuration("agent-1"), agents: [agent]) { worker in
                 let watch = Task {
                     while !Task.isCancelled {
                         guard worker.isReady else { return false }
@@ -372,7 +374,7 @@ struct AgentWorkerTests {
                     }
                     return true
                 }
-                try await cluster.withWorker(cluster.configuration("agent-2"), [agent]) { _ in }
+                try await cluster.withWorker(cluster.configuration("agent-2"), agents: [agent]) { _ in }
                 watch.cancel()
                 #expect(await watch.value, "The worker must stay ready when another worker joins.")
                 await cluster.stop()
@@ -419,7 +421,7 @@ struct AgentWorkerTests {
         try await WorkerCluster.with { cluster in
             let count = 3000
             let input = sampleArticle
-            try await cluster.withWorker(cluster.configuration(), [.summarizer]) { _ in
+            try await cluster.withWorker(cluster.configuration(), agents: [.summarizer]) { _ in
                 let started = ContinuousClock.now
                 try await cluster.send((0..<count).map { cluster.task("w\($0)", agent: "summarizer", input: input) })
                 let results = try await cluster.results(count)

@@ -16,18 +16,18 @@ struct LocalRegistryTests {
     func restart() async throws {
         try await withTemporaryDirectory { folder in
             try await RunningRegistry.run(in: folder) { client in
-                let registered = try await client.call("POST", "/subjects/s/versions", ["schema": Self.schema])
+                let registered = try await client.call("POST", "/subjects/s/versions", body: ["schema": Self.schema])
                 #expect(registered.status == 200)
                 #expect(registered["id"] as? Int == 1)
-                let config = try await client.call("PUT", "/config/s", ["compatibility": "FULL"])
+                let config = try await client.call("PUT", "/config/s", body: ["compatibility": "FULL"])
                 #expect(config.status == 200)
             }
             try await RunningRegistry.run(in: folder) { client in
-                let again = try await client.call("POST", "/subjects/other/versions", ["schema": Self.schema])
+                let again = try await client.call("POST", "/subjects/other/versions", body: ["schema": Self.schema])
                 #expect(again["id"] as? Int == 1)
                 let level = try await client.call("GET", "/config/s")
                 #expect(level["compatibilityLevel"] as? String == "FULL")
-                let next = try await client.call("POST", "/subjects/third/versions", ["schema": "\"int\""])
+                let next = try await client.call("POST", "/subjects/third/versions", body: ["schema": "\"int\""])
                 #expect(next["id"] as? Int == 2)
             }
         }
@@ -44,7 +44,7 @@ struct LocalRegistryTests {
         try await withTemporaryDirectory { folder in
             try await RunningRegistry.run(in: folder) { client in
                 let response = try await client.call(
-                    "POST", "/subjects/s/versions", ["schema": Self.schema], headers: [(header, value)])
+                    "POST", "/subjects/s/versions", body: ["schema": Self.schema], headers: [(header, value)])
                 #expect(response.status == status)
                 let subjects = try await client.call("GET", "/subjects")
                 #expect(subjects.body as? [String] == (status == 200 ? ["s"] : []))
@@ -56,13 +56,13 @@ struct LocalRegistryTests {
     func idsAreNotReused() async throws {
         try await withTemporaryDirectory { folder in
             try await RunningRegistry.run(in: folder) { client in
-                _ = try await client.call("POST", "/subjects/s/versions", ["schema": Self.schema])
+                _ = try await client.call("POST", "/subjects/s/versions", body: ["schema": Self.schema])
                 _ = try await client.call("DELETE", "/subjects/s")
                 _ = try await client.call("DELETE", "/subjects/s?permanent=true")
                 let gone = try await client.call("GET", "/schemas/ids/1")
                 #expect(gone.status == 404)
                 #expect(gone["error_code"] as? Int == 40403)
-                let next = try await client.call("POST", "/subjects/t/versions", ["schema": "\"int\""])
+                let next = try await client.call("POST", "/subjects/t/versions", body: ["schema": "\"int\""])
                 #expect(next["id"] as? Int == 2)
             }
         }
@@ -72,7 +72,7 @@ struct LocalRegistryTests {
     func errors() async throws {
         try await withTemporaryDirectory { folder in
             try await RunningRegistry.run(in: folder) { client in
-                _ = try await client.call("POST", "/subjects/s/versions", ["schema": Self.schema])
+                _ = try await client.call("POST", "/subjects/s/versions", body: ["schema": Self.schema])
                 let incompatible = Self.schema.replacing("string", with: "int")
                 let cases: [(method: String, path: String, body: [String: Any]?, status: Int, code: Int)] = [
                     ("GET", "/subjects/x/versions", nil, 404, 40401),
@@ -88,7 +88,7 @@ struct LocalRegistryTests {
                     ("GET", "/associations/resources/-/topic", nil, 404, 404),
                 ]
                 for expected in cases {
-                    let response = try await client.call(expected.method, expected.path, expected.body)
+                    let response = try await client.call(expected.method, expected.path, body: expected.body)
                     #expect(response.status == expected.status, "\(expected.method) \(expected.path)")
                     #expect(response["error_code"] as? Int == expected.code, "\(expected.method) \(expected.path)")
                 }
@@ -102,12 +102,12 @@ struct LocalRegistryTests {
             try await RunningRegistry.run(in: folder) { client in
                 let body = ["schema": Self.schema]
                 let form = try await client.call(
-                    "POST", "/subjects/s/versions", body, type: "application/x-www-form-urlencoded")
+                    "POST", "/subjects/s/versions", body: body, type: "application/x-www-form-urlencoded")
                 #expect(form.status == 415)
                 let page = try await client.call("GET", "/subjects", accept: "text/html")
                 #expect(page.status == 406)
                 let plain = try await client.call(
-                    "POST", "/subjects/s/versions", body, type: "application/json; charset=utf-8",
+                    "POST", "/subjects/s/versions", body: body, type: "application/json; charset=utf-8",
                     accept: "text/html, application/json;q=0.8")
                 #expect(plain.status == 200)
             }

@@ -15,19 +15,19 @@ import Testing
     func exhaustedIDsAndVersions() async throws {
         try await withTemporaryDirectory { folder in
             try await RunningRegistry.run(in: folder) { client in
-                _ = try await client.call("PUT", "/mode/s", ["mode": "IMPORT"])
+                _ = try await client.call("PUT", "/mode/s", body: ["mode": "IMPORT"])
                 let path = "/subjects/s/versions"
                 let last = try await client.call(
-                    "POST", path, ["schema": record("A"), "id": Int(Int32.max), "version": Int(Int32.max)])
+                    "POST", path, body: ["schema": record("A"), "id": Int(Int32.max), "version": Int(Int32.max)])
                 #expect(last.status == 200)
-                let next = try await client.call("POST", path, ["schema": record("B"), "id": 5])
+                let next = try await client.call("POST", path, body: ["schema": record("B"), "id": 5])
                 #expect(next["error_code"] as? Int == 42201)
-                let beyond = try await client.call("POST", path, ["schema": record("B"), "id": 1 << 31])
+                let beyond = try await client.call("POST", path, body: ["schema": record("B"), "id": 1 << 31])
                 #expect(beyond["error_code"] as? Int == 400)
-                _ = try await client.call("PUT", "/mode/s", ["mode": "READWRITE"])
-                let none = try await client.call("POST", "/subjects/t/versions", ["schema": record("C")])
+                _ = try await client.call("PUT", "/mode/s", body: ["mode": "READWRITE"])
+                let none = try await client.call("POST", "/subjects/t/versions", body: ["schema": record("C")])
                 #expect(none["error_code"] as? Int == 50001)
-                let known = try await client.call("POST", "/subjects/t/versions", ["schema": record("A")])
+                let known = try await client.call("POST", "/subjects/t/versions", body: ["schema": record("A")])
                 #expect(known["id"] as? Int == Int(Int32.max))
                 let versions = try await client.call("GET", path)
                 #expect(versions.body as? [Int] == [Int(Int32.max)])
@@ -40,12 +40,12 @@ import Testing
         try await withTemporaryDirectory { folder in
             try await RunningRegistry.run(in: folder) { client in
                 let a = record("A", #"{"name":"x","type":"int"}"#)
-                _ = try await client.call("POST", "/subjects/s/versions", ["schema": a])
+                _ = try await client.call("POST", "/subjects/s/versions", body: ["schema": a])
                 _ = try await client.call("DELETE", "/subjects/s")
-                #expect(try await client.call("PUT", "/mode", ["mode": "IMPORT"]).status == 200)
+                #expect(try await client.call("PUT", "/mode", body: ["mode": "IMPORT"]).status == 200)
                 #expect(try await client.call("GET", "/schemas/ids/1").status == 404)
                 let imported = try await client.call(
-                    "POST", "/subjects/s/versions", ["schema": record("B"), "id": 1])
+                    "POST", "/subjects/s/versions", body: ["schema": record("B"), "id": 1])
                 #expect(imported["id"] as? Int == 1)
                 let found = try await client.call("GET", "/schemas/ids/1")
                 #expect(found["schema"] as? String == record("B"))
@@ -70,7 +70,7 @@ import Testing
             try database.close()
             try await RunningRegistry.run(in: folder) { client in
                 let schema = record("R", #"{"name":"a","type":"int"}"#)
-                let again = try await client.call("POST", "/subjects/s/versions", ["schema": schema])
+                let again = try await client.call("POST", "/subjects/s/versions", body: ["schema": schema])
                 #expect(again["id"] as? Int == 4)
                 let found = try await client.call("GET", "/subjects/s/versions/3")
                 #expect(found["schema"] as? String == original)

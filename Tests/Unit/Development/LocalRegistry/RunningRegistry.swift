@@ -21,7 +21,7 @@ enum RunningRegistry {
         var url: String { "http://127.0.0.1:\(port)" }
 
         func call(
-            _ method: String, _ path: String, _ body: [String: Any]? = nil,
+            _ method: String, _ path: String, body: [String: Any]? = nil,
             type: String = "application/vnd.schemaregistry.v1+json", accept: String = "*/*",
             headers: [(name: String, value: String)] = []
         ) async throws -> Response {

@@ -3,7 +3,7 @@ import Testing
 
 @Suite(.timeLimit(.minutes(5))) struct EvaluationTests {
     private func evaluate(
-        _ ids: [String], _ client: OrchestraClient, _ change: (inout Evaluation) -> Void = { _ in }
+        _ ids: [String], client: OrchestraClient, change: (inout Evaluation) -> Void = { _ in }
     ) async throws -> EvaluationReport {
         var evaluation = Evaluation(agent: "desk", conversations: ids)
         change(&evaluation)
@@ -14,7 +14,7 @@ import Testing
         let client = try await Shop.cluster().client
         let chat = try await client.conversation("chat", with: "desk")
         for text in ["hello", "refund 1 500", "hello", "handoff 2 700"] { _ = try await chat.send(text) }
-        let report = try await evaluate(["chat"], client)
+        let report = try await evaluate(["chat"], client: client)
         #expect(report.cases.map(\.id) == ["chat#1", "chat#2", "chat#3", "chat#4"])
         #expect(report.cases.map(\.outcome) == [.same, .same, .same, .same])
         #expect(report.effectTotals.isEmpty)
@@ -26,11 +26,11 @@ import Testing
         let client = try await Shop.cluster().client
         try await client.ask("look 1 4000", id: "a")
         try await client.ask("refund 2 500", id: "b")
-        let generous = try await evaluate(["a", "b"], client) { $0.instructions = "Be generous." }
+        let generous = try await evaluate(["a", "b"], client: client) { $0.instructions = "Be generous." }
         #expect(generous.cases.map(\.outcome) == [.diverged, .diverged])
         #expect(generous.cases.flatMap(\.effects).map(\.subject) == ["1", "2"])
         #expect(generous.effectTotals.map(\.description) == ["refund: 1 more, 1 changed, +45.00 in total"])
-        let stingy = try await evaluate(["a", "b"], client) { $0.instructions = "Be stingy." }
+        let stingy = try await evaluate(["a", "b"], client: client) { $0.instructions = "Be stingy." }
         #expect(stingy.effectTotals.map(\.description) == ["refund: 1 fewer, -5.00 in total"])
         #expect(try await client.payments == [500])
     }
@@ -45,7 +45,7 @@ import Testing
     @Test func effectsOfToolsThatTheCandidateDoesNotReachAreRemoved() async throws {
         let client = try await Shop.cluster().client
         try await client.ask("limited 1 500", id: "a")
-        let report = try await evaluate(["a"], client) {
+        let report = try await evaluate(["a"], client: client) {
             $0.candidate = "billing"
             $0.instructions = "Be stingy."
         }
@@ -121,13 +121,13 @@ import Testing
         let cluster = try await Shop.cluster()
         let ada = try cluster.client(as: Caller(tenant: "acme", user: "ada"))
         try await ada.ask("hello", id: "a")
-        #expect(await code { try await evaluate(["a"], ada) } == .forbidden)
+        #expect(await code { try await evaluate(["a"], client: ada) } == .forbidden)
         #expect(await code { try await ada.recordedRun(of: "a") } == .forbidden)
         #expect(await code { try await ada.evaluationCases(of: "a") } == .forbidden)
         let eve = try cluster.client(as: Caller(tenant: "evil", user: "eve"), canManage: true)
-        #expect(await code { try await evaluate(["~acme~a"], eve) } == .workflowFailed)
+        #expect(await code { try await evaluate(["~acme~a"], client: eve) } == .workflowFailed)
         let lead = try cluster.client(as: Caller(tenant: "acme", user: "lead"), canManage: true)
-        #expect(try await evaluate(["a"], lead).count(.same) == 1)
+        #expect(try await evaluate(["a"], client: lead).count(.same) == 1)
     }
 
     @Test func deletingAConversationDeletesItsEvaluations() async throws {

@@ -54,7 +54,7 @@ enum Shop {
         var approval: ToolApproval? { cents < 1_000_00 ? nil : .required(approvers: "lead", timeout: .hours(1)) }
 
         func run(_ context: ToolContext) async throws -> String {
-            try await Ledger.pay(cents, context.idempotencyKey, context)
+            try await Ledger.pay(cents, key: context.idempotencyKey, context: context)
         }
     }
 
@@ -70,7 +70,7 @@ enum Shop {
 
         func run(_ context: ToolContext) async throws -> String {
             guard order != "unknown" else { throw ToolError("There is no such order.") }
-            return try await Ledger.pay(cents, context.idempotencyKey, context)
+            return try await Ledger.pay(cents, key: context.idempotencyKey, context: context)
         }
     }
 
@@ -81,7 +81,9 @@ enum Shop {
         var cents: Int
         var effect: Effect { .idempotent("careless", order) }
 
-        func run(_ context: ToolContext) async throws -> String { try await Ledger.pay(cents, nil, context) }
+        func run(_ context: ToolContext) async throws -> String {
+            try await Ledger.pay(cents, key: nil, context: context)
+        }
     }
 }
 
@@ -104,7 +106,7 @@ struct Ledger: Grain, Codable {
         Query(Read.self) { ledger, _ in ledger.payments }
     }
 
-    static func pay(_ cents: Int, _ key: String?, _ context: ToolContext) async throws -> String {
+    static func pay(_ cents: Int, key: String?, context: ToolContext) async throws -> String {
         _ = try await context.cluster.grain(Ledger.self, key: "shop").send(Pay(cents: cents), requestID: key)
         return "paid \(cents)"
     }

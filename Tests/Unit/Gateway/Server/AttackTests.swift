@@ -24,11 +24,11 @@ import Testing
         var status: Int
 
         init(_ description: String, path: String = "/v1/workflow-definitions", headers: [String] = [], status: Int) {
-            self.init(description, "GET", path, headers, status: status)
+            self.init(description, method: "GET", path: path, headers: headers, status: status)
         }
 
         init(
-            _ description: String, _ method: String, _ path: String, _ headers: [String], body: String = "", status: Int
+            _ description: String, method: String, path: String, headers: [String], body: String = "", status: Int
         ) {
             testDescription = description
             self.method = method
@@ -177,23 +177,31 @@ import Testing
 
     static let rights: [Attack] = [
         Attack(
-            "starting with a read-only key", "POST", "/v1/workflows", bearer(reader.text) + json, body: start,
+            "starting with a read-only key", method: "POST", path: "/v1/workflows", headers: bearer(reader.text) + json,
+            body: start,
             status: 403),
-        Attack("cancelling with a read-only key", "POST", "/v1/workflows/x/cancel", bearer(reader.text), status: 403),
-        Attack("deleting with a read-only key", "DELETE", "/v1/workflows/x", bearer(reader.text), status: 403),
         Attack(
-            "deciding with a read-only key", "POST", "/v1/approvals/x%2F1", bearer(reader.text) + json,
+            "cancelling with a read-only key", method: "POST", path: "/v1/workflows/x/cancel",
+            headers: bearer(reader.text), status: 403),
+        Attack(
+            "deleting with a read-only key", method: "DELETE", path: "/v1/workflows/x", headers: bearer(reader.text),
+            status: 403),
+        Attack(
+            "deciding with a read-only key", method: "POST", path: "/v1/approvals/x%2F1",
+            headers: bearer(reader.text) + json,
             body: #"{"decision":"approve"}"#, status: 403),
         Attack(
             "listing members with only workflows:read", path: "/v1/cluster/members", headers: bearer(reader.text),
             status: 403),
         Attack("the metrics without a key", path: "/metrics", status: 401),
         Attack(
-            "draining with a read-only key", "POST", "/v1/cluster/members/silo-1/drain", bearer(reader.text),
+            "draining with a read-only key", method: "POST", path: "/v1/cluster/members/silo-1/drain",
+            headers: bearer(reader.text),
             status: 403),
         Attack("the API key grain", path: "/v1/grains/access-keys/all", headers: bearer(all.text), status: 404),
         Attack(
-            "a workflow as a grain", "POST", "/v1/grains/workflow/x/Cancel", bearer(all.text) + json, body: "{}",
+            "a workflow as a grain", method: "POST", path: "/v1/grains/workflow/x/Cancel",
+            headers: bearer(all.text) + json, body: "{}",
             status: 404),
         Attack("the members with a tenant's key", path: "/v1/cluster/members", headers: bearer(acme.text), status: 403),
         Attack(
@@ -208,13 +216,16 @@ import Testing
             "a tenant's workflow without a tenant", path: "/v1/workflows/~acme~own", headers: bearer(reader.text),
             status: 404),
         Attack(
-            "cancelling another tenant's workflow", "POST", "/v1/workflows/~acme~own/cancel", bearer(other.text),
+            "cancelling another tenant's workflow", method: "POST", path: "/v1/workflows/~acme~own/cancel",
+            headers: bearer(other.text),
             status: 404),
         Attack(
-            "a tenant's workflow without a name", "POST", "/v1/workflows", bearer(acme.text) + json,
+            "a tenant's workflow without a name", method: "POST", path: "/v1/workflows",
+            headers: bearer(acme.text) + json,
             body: #"{"workflow": "summarize", "input": "x", "id": ""}"#, status: 400),
         Attack(
-            "a tenant's workflow with the tenant's name alone", "POST", "/v1/workflows", bearer(acme.text) + json,
+            "a tenant's workflow with the tenant's name alone", method: "POST", path: "/v1/workflows",
+            headers: bearer(acme.text) + json,
             body: #"{"workflow": "summarize", "input": "x", "id": "~acme~"}"#, status: 400),
         Attack("the caller's workflow", path: "/v1/workflows/own", headers: bearer(acme.text), status: 200),
         Attack(
@@ -236,27 +247,33 @@ import Testing
         Attack("a null origin", headers: bearer(all.text) + ["Origin: null"], status: 403),
         Attack("an origin on another port", headers: bearer(all.text) + ["Origin: http://localhost:1"], status: 403),
         Attack(
-            "a preflight from another origin", "OPTIONS", "/v1/workflows",
-            ["Origin: https://evil.example.com", "Access-Control-Request-Method: POST"], status: 403),
+            "a preflight from another origin", method: "OPTIONS", path: "/v1/workflows",
+            headers: ["Origin: https://evil.example.com", "Access-Control-Request-Method: POST"], status: 403),
         Attack(
-            "a form", "POST", "/v1/workflows", bearer(all.text) + ["Content-Type: text/plain"], body: start, status: 415
+            "a form", method: "POST", path: "/v1/workflows", headers: bearer(all.text) + ["Content-Type: text/plain"],
+            body: start, status: 415
         ),
         Attack(
-            "a form with fields", "POST", "/v1/workflows",
-            bearer(all.text) + ["Content-Type: application/x-www-form-urlencoded"], body: "workflow=summarize",
+            "a form with fields", method: "POST", path: "/v1/workflows",
+            headers: bearer(all.text) + ["Content-Type: application/x-www-form-urlencoded"], body: "workflow=summarize",
             status: 415),
-        Attack("a body without a type", "POST", "/v1/workflows", bearer(all.text), body: start, status: 415),
         Attack(
-            "two lengths", "POST", "/v1/workflows", bearer(all.text) + json + ["Content-Length: 3"], body: start,
+            "a body without a type", method: "POST", path: "/v1/workflows", headers: bearer(all.text), body: start,
+            status: 415),
+        Attack(
+            "two lengths", method: "POST", path: "/v1/workflows",
+            headers: bearer(all.text) + json + ["Content-Length: 3"], body: start,
             status: 400),
         Attack(
-            "a chunked body with a length", "POST", "/v1/workflows",
-            bearer(all.text) + json + ["Transfer-Encoding: chunked"],
+            "a chunked body with a length", method: "POST", path: "/v1/workflows",
+            headers: bearer(all.text) + json + ["Transfer-Encoding: chunked"],
             body: start, status: 400),
         Attack(
-            "a negative length", "POST", "/v1/workflows", bearer(all.text) + json + ["Content-Length: -1"], status: 400),
+            "a negative length", method: "POST", path: "/v1/workflows",
+            headers: bearer(all.text) + json + ["Content-Length: -1"], status: 400),
         Attack(
-            "a hexadecimal length", "POST", "/v1/workflows", bearer(all.text) + json + ["Content-Length: 0x10"],
+            "a hexadecimal length", method: "POST", path: "/v1/workflows",
+            headers: bearer(all.text) + json + ["Content-Length: 0x10"],
             status: 400),
         Attack("too many headers", headers: bearer(all.text) + (0..<200).map { "X-\($0): 1" }, status: 400),
         Attack(

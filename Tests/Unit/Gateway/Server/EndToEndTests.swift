@@ -194,14 +194,14 @@ import Testing
             try await LocalServers.run(in: directory.path) { servers in
                 let http = HTTPClient()
                 let codec = RecordCodec(registry: SchemaRegistryClient(url: servers.registryURL, http: http))
-                try await withNodes(servers.kafka, codec, body)
+                try await withNodes(kafka: servers.kafka, codec: codec, body: body)
                 await http.close()
             }
         }
     }
 
     private func withNodes(
-        _ kafka: KafkaConfiguration, _ codec: RecordCodec, _ body: (Cluster) async throws -> Void
+        kafka: KafkaConfiguration, codec: RecordCodec, body: (Cluster) async throws -> Void
     ) async throws {
         var configuration = SiloConfiguration(nodeID: "silo-1", generation: 1, kafka: kafka)
         configuration.partitionCount = 4

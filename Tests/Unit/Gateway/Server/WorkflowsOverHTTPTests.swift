@@ -60,7 +60,7 @@ import Testing
         try await whileRunning(gateway) { try await body(cluster, gateway.boundPort()) }
     }
 
-    private func post(_ port: Int, _ path: String, _ body: String = "") async throws -> Answer {
+    private func post(port: Int, path: String, body: String = "") async throws -> Answer {
         let connection = try await RawConnection(port: port)
         defer { connection.close() }
         return try await connection.exchange(
@@ -70,7 +70,8 @@ import Testing
 
     @Test func runsWorkflowFromStartToResult() async throws {
         try await withDesk { cluster, port in
-            let accepted = try await post(port, "/v1/workflows", #"{"workflow":"Letter","input":"Ada","id":"order:7"}"#)
+            let accepted = try await post(
+                port: port, path: "/v1/workflows", body: #"{"workflow":"Letter","input":"Ada","id":"order:7"}"#)
             #expect(accepted.status == 202, "\(accepted.text)")
             try await eventually("an approval is pending") {
                 try await !cluster.client.pendingApprovals().requests.isEmpty
@@ -84,12 +85,15 @@ import Testing
                     && request["approvers"] == "clerks")
             #expect(try await get(port, "/v1/approvals?approvers=others").text.hasPrefix("[]"))
             let id = try #require(request["id"]?.stringValue?.replacing("/", with: "%2F"))
-            let decided = try await post(port, "/v1/approvals/\(id)", #"{"decision":"approve","by":"bob"}"#)
+            let decided = try await post(
+                port: port, path: "/v1/approvals/\(id)", body: #"{"decision":"approve","by":"bob"}"#)
             #expect(decided.status == 200, "\(decided.text)")
-            let late = try await post(port, "/v1/approvals/\(id)", #"{"decision":"reject","by":"eve"}"#)
+            let late = try await post(
+                port: port, path: "/v1/approvals/\(id)", body: #"{"decision":"reject","by":"eve"}"#)
             #expect(late.status == 409 && late.text.contains("already approved by bob"))
 
-            #expect(try await post(port, "/v1/workflows/order:7/signals/stamp", #""red""#).status == 202)
+            #expect(
+                try await post(port: port, path: "/v1/workflows/order:7/signals/stamp", body: #""red""#).status == 202)
             let done = try await get(port, "/v1/workflows/order:7?wait=10s")
             #expect(done.text.contains(#""output":"Dear Ada! bob red""#), "\(done.text)")
 
@@ -99,12 +103,14 @@ import Testing
             #expect(list["next"] == .null && list["incomplete"] == nil)
 
             let forked = try await post(
-                port, "/v1/workflows/order:7/fork", #"{"from":"text","input":{"to":"Eve"},"id":"fork"}"#)
+                port: port, path: "/v1/workflows/order:7/fork",
+                body: #"{"from":"text","input":{"to":"Eve"},"id":"fork"}"#)
             #expect(forked.status == 202 && forked.headers["location"] == "/v1/workflows/fork", "\(forked.text)")
             try await eventually("the fork requests approval") {
                 try await cluster.client.pendingApprovals().requests.map(\.details) == ["Dear Eve!"]
             }
-            #expect(try await post(port, "/v1/workflows/order:7/reset", #"{"to":"send"}"#).status == 200)
+            #expect(
+                try await post(port: port, path: "/v1/workflows/order:7/reset", body: #"{"to":"send"}"#).status == 200)
             try await eventually("the reset workflow requests approval") {
                 try await cluster.client.pendingApprovals().requests.count == 2
             }
@@ -124,7 +130,8 @@ import Testing
                 ("Leter", #"{"to":"Ada"}"#, "No workflow is named"), ("Letter", #"{"from":"Ada"}"#, "to"),
             ] {
                 let schedule = #"{"workflow":"\#(workflow)","input":\#(input),"cron":"0 8 * * *"}"#
-                let answer = try await post(port, "/v1/workflows", #"{"workflow":"schedule","input":\#(schedule)}"#)
+                let answer = try await post(
+                    port: port, path: "/v1/workflows", body: #"{"workflow":"schedule","input":\#(schedule)}"#)
                 #expect(answer.status == 422 && answer.text.contains(problem), "\(answer.text)")
             }
         }
@@ -150,14 +157,14 @@ import Testing
             let body =
                 #"{"workflow":"schedule","id":"letters","#
                 + #""input":{"workflow":"Letter","input":{"to":"Ada"},"cron":"0 8 * * *"}}"#
-            #expect(try await post(port, "/v1/workflows", body).status == 202)
-            #expect(try await post(port, "/v1/workflows", body).status == 202)
-            #expect(try await post(port, "/v1/workflows/letters/cancel").status == 200)
+            #expect(try await post(port: port, path: "/v1/workflows", body: body).status == 202)
+            #expect(try await post(port: port, path: "/v1/workflows", body: body).status == 202)
+            #expect(try await post(port: port, path: "/v1/workflows/letters/cancel").status == 200)
             try await cluster.advance(by: .minutes(2))
             try await eventually("the schedule is cancelled") {
                 try await get(port, "/v1/workflows/letters").member("status") == "cancelled"
             }
-            let again = try await post(port, "/v1/workflows", body)
+            let again = try await post(port: port, path: "/v1/workflows", body: body)
             #expect(again.status == 409 && again.text.contains("was cancelled"), "\(again.text)")
         }
     }
@@ -174,7 +181,7 @@ import Testing
             try await eventually("the workflow exists") { try await get(port, "/v1/workflows/late").status == 200 }
             for (startAt, status) in [("2100-01-01T00:00:00Z", 202), ("2100-01-02T00:00:00Z", 422)] {
                 let body = #"{"workflow":"Letter","id":"late","input":\#(input),"startAt":"\#(startAt)"}"#
-                let answer = try await post(port, "/v1/workflows", body)
+                let answer = try await post(port: port, path: "/v1/workflows", body: body)
                 #expect(answer.status == status, "\(answer.text)")
             }
             try await cluster.client.start(Letter(to: "Ada"), id: "late", at: time)
@@ -251,7 +258,8 @@ import Testing
             try await letter.signal("stamp", "red")
             _ = try await letter.result()
             let forked = try await post(
-                port, "/v1/workflows/first/fork", #"{"from":"stamp","input":{"to":"Eve"},"id":"a/b"}"#)
+                port: port, path: "/v1/workflows/first/fork", body: #"{"from":"stamp","input":{"to":"Eve"},"id":"a/b"}"#
+            )
             #expect(forked.status == 202 && forked.headers["location"] == "/v1/workflows/a%2Fb", "\(forked.text)")
             try await eventually("an approval is pending") {
                 try await !cluster.client.pendingApprovals().requests.isEmpty
@@ -298,7 +306,7 @@ import Testing
                 ("/v1/workflows/l/reset", #"{"to":7}"#, 400), ("/v1/workflows/l/reset", #"{"from":"x"}"#, 400),
                 ("/v1/workflows/none/resume", "", 404),
             ] {
-                let answer = try await post(port, path, body)
+                let answer = try await post(port: port, path: path, body: body)
                 #expect(answer.status == status, "\(path) \(body): \(answer.text)")
             }
             // Ignoring an invalid member would change the request: a message could be sent twice, or a response not
@@ -310,7 +318,7 @@ import Testing
                 ("/v1/conversations/c", #"{"agent":"a","text":"b","message":1}"#, #"\"message\" is a number"#),
                 ("/v1/chat/completions", #"{"model":"a","stream":"true"}"#, #"\"stream\" is a string"#),
             ] {
-                let answer = try await post(port, path, body)
+                let answer = try await post(port: port, path: path, body: body)
                 #expect(answer.status == 400 && answer.text.contains(fragment), "\(path) \(body): \(answer.text)")
             }
         }

@@ -30,7 +30,7 @@ import Testing
         ("@daily", "2027-01-01T00:00:00Z", "2027-01-02T00:00:00.000Z"),
         ("0 0 * * 7", "2027-01-01T00:00:00Z", "2027-01-03T00:00:00.000Z"),
     ])
-    func computesNextOccurrence(_ cron: String, _ after: String, _ expected: String) throws {
+    func computesNextOccurrence(cron: String, after: String, expected: String) throws {
         #expect(try next(cron, after: after) == expected)
     }
 

@@ -24,7 +24,7 @@ import Testing
         }
     }
 
-    private func expectTotals(_ total: Int, _ silo: Silo, _ comment: Comment? = nil) async throws {
+    private func expectTotals(_ total: Int, on silo: Silo, comment: Comment? = nil) async throws {
         for key in Self.keys {
             let value = try await OrchestraClient(handler: silo).grain(Counter.self, key: key).query(Total()).value
             #expect(value == total, comment)
@@ -36,11 +36,11 @@ import Testing
             let group = SiloGroup(cluster)
             let first = try group.makeSilo("silo-1")
             let second = try group.makeSilo("silo-2")
-            try await group.serve("silo-1", first) {
+            try await group.serve("silo-1", silo: first) {
                 await first.waitUntilReady()
                 #expect(serving(first) == [Set(0..<8)], "the only silo owns every partition")
                 try await add(first)
-                try await group.serve("silo-2", second) {
+                try await group.serve("silo-2", silo: second) {
                     try await eventually("silo-2 has its share") {
                         let shares = serving(first, second)
                         return !shares[1].isEmpty && shares[0].count + shares[1].count == 8
@@ -49,11 +49,11 @@ import Testing
                     #expect(shares[0].isDisjoint(with: shares[1]))
                     try await add(second)
                     try await add(first)
-                    try await expectTotals(3, first)
-                    try await expectTotals(3, second)
+                    try await expectTotals(3, on: first)
+                    try await expectTotals(3, on: second)
                 }
                 try await eventually("silo-1 owns every partition again") { serving(first) == [Set(0..<8)] }
-                try await expectTotals(3, first)
+                try await expectTotals(3, on: first)
             }
         }
     }
@@ -65,8 +65,8 @@ import Testing
             let grains: [any Grain.Type] = [Counter.self, Reader.self]
             let first = try group.makeSilo("silo-1", grains: grains)
             let second = try group.makeSilo("silo-2", grains: grains)
-            try await group.serve("silo-1", first) {
-                try await group.serve("silo-2", second) {
+            try await group.serve("silo-1", silo: first) {
+                try await group.serve("silo-2", silo: second) {
                     try await eventually("the partitions are spread") {
                         serving(first, second).allSatisfy { $0.count >= 3 }
                     }
@@ -85,8 +85,8 @@ import Testing
             let group = SiloGroup(cluster)
             let first = try group.makeSilo("silo-1")
             let second = try group.makeSilo("silo-2")
-            try await group.serve("silo-1", first) {
-                try await group.serve("silo-2", second) {
+            try await group.serve("silo-1", silo: first) {
+                try await group.serve("silo-2", silo: second) {
                     try await eventually("each silo follows the other's partitions") {
                         let reports = await first.partitionReports + second.partitionReports
                         return reports.count { $0.state == "serving" } == 8
@@ -103,8 +103,8 @@ import Testing
             let group = SiloGroup(cluster)
             let first = try group.makeSilo("silo-1")
             let second = try group.makeSilo("silo-2")
-            try await group.serve("silo-1", first) {
-                try await group.serve("silo-2", second) {
+            try await group.serve("silo-1", silo: first) {
+                try await group.serve("silo-2", silo: second) {
                     try await eventually("the partitions are spread") {
                         serving(first, second).allSatisfy { !$0.isEmpty } && first.use { $0.isReady }
                             && second.use { $0.isReady }
@@ -135,8 +135,8 @@ import Testing
             let group = SiloGroup(cluster)
             let first = try group.makeSilo("silo-1")
             let second = try group.makeSilo("silo-2")
-            try await group.serve("silo-1", first) {
-                try await group.serve("silo-2", second) {
+            try await group.serve("silo-1", silo: first) {
+                try await group.serve("silo-2", silo: second) {
                     try await eventually("the partitions are spread") {
                         serving(first, second).reduce(0) { $0 + $1.count } == 8 && first.use { $0.isReady }
                             && second.use { $0.isReady }
@@ -170,7 +170,7 @@ import Testing
                 let name = "silo-\(round)"
                 let silo = try group.makeSilo(name, partitionCount: 2)
                 tasks.addTask {
-                    try await group.serve(name, silo) {
+                    try await group.serve(name, silo: silo) {
                         await silo.waitUntilReady()
                         // Each silo leaves after its share of the events. The last one stays until the end.
                         let goal: Int = round == rounds ? count : count * round / (rounds + 1)

@@ -12,7 +12,7 @@ import Testing
 @Suite(.serialized, .timeLimit(.minutes(5))) struct SharedKafkaTests {
     private static let partitionCount: Int32 = 4
 
-    private func start(_ id: String, _ input: String, _ cluster: LocalCluster) async throws {
+    private func start(_ id: String, input: String, on cluster: LocalCluster) async throws {
         try await cluster.codec.register(WorkflowStartEvent.self, subject: "\(Topics.workflowStartEvents)-value")
         let event = WorkflowStartEvent(
             workflowId: id, workflow: "summarize", input: input, acceptedAt: Timestamp(millisecondsSinceEpoch: 0))
@@ -43,8 +43,8 @@ import Testing
                             }
                         }
                         for number in 0..<20 {
-                            try await start("w-\(number)", "first \(number)", first)
-                            try await start("w-\(number)", "second \(number)", second)
+                            try await start("w-\(number)", input: "first \(number)", on: first)
+                            try await start("w-\(number)", input: "second \(number)", on: second)
                         }
                         for number in 0..<20 {
                             #expect(try await output("w-\(number)", firstSilo) == "FIRST \(number)")

@@ -10,7 +10,7 @@ import Testing
 /// Tests which peers are rejected, and that both sides log the reason.
 @Suite struct AdmissionTests {
     private func expectRejection(
-        _ a: TestNode, _ b: TestNode, _ kind: WireError.Kind, logging message: String
+        _ a: TestNode, _ b: TestNode, kind: WireError.Kind, logging message: String
     ) async throws {
         try await withNodes([a, b]) {
             a.send("let me in", to: b)
@@ -31,17 +31,18 @@ import Testing
     @Test func rejectsDifferentSecret() async throws {
         try await expectRejection(
             TestNode("a", secret: "one secret of a cluster"), TestNode("b", secret: "another secret of it"),
-            .wrongSecret, logging: "do not have the same cluster secret")
+            kind: .wrongSecret, logging: "do not have the same cluster secret")
     }
 
     @Test func rejectsMissingSecret() async throws {
         try await expectRejection(
-            TestNode("a"), TestNode("b", secret: "another secret of it"), .wrongSecret, logging: "and silo a has none")
+            TestNode("a"), TestNode("b", secret: "another secret of it"), kind: .wrongSecret,
+            logging: "and silo a has none")
     }
 
     @Test func rejectsDifferentCluster() async throws {
         try await expectRejection(
-            TestNode("a", cluster: "staging"), TestNode("b"), .wrongCluster, logging: "\"staging\"")
+            TestNode("a", cluster: "staging"), TestNode("b"), kind: .wrongCluster, logging: "\"staging\"")
     }
 
     @Test func admitsMatchingSecret() async throws {
@@ -92,7 +93,7 @@ import Testing
     @Test func rejectsPlaintextPeerWithReason() async throws {
         try await withTemporaryDirectory { folder in
             let tls = try TLSFiles(Certificates.cluster(in: folder))
-            try await expectRejection(TestNode("a"), TestNode("b", tls: tls), .badTLS, logging: "TLS")
+            try await expectRejection(TestNode("a"), TestNode("b", tls: tls), kind: .badTLS, logging: "TLS")
         }
     }
 
@@ -138,7 +139,7 @@ import Testing
             // Test both the dialer's and the listener's certificate.
             for (first, second) in [(narrow, files), (files, narrow)] {
                 try await expectRejection(
-                    TestNode("b-1", tls: first), TestNode("b-2", tls: second), .wrongCertificate,
+                    TestNode("b-1", tls: first), TestNode("b-2", tls: second), kind: .wrongCertificate,
                     logging: "URI:orchestra://silo/b-")
             }
             let a = try TestNode("a-1", tls: narrow)

@@ -29,7 +29,7 @@ struct TextStatisticsTests {
     func functions() async throws {
         var kernel = Kernel()
         kernel.add(try TextStatistics.plugin())
-        let counts = try await kernel.invoke("Statistics", "Count", ["input": "One two."])
+        let counts = try await kernel.invoke("Statistics", "Count", arguments: ["input": "One two."])
         #expect(counts.value["words"] == 2)
         #expect(counts.value["sentences"] == 1)
     }

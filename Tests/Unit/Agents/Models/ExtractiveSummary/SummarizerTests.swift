@@ -151,13 +151,14 @@ struct SummarizerTests {
     func localModel() async throws {
         var kernel = Kernel(chatCompletion: ExtractiveSummaryModel())
         for plugin in try EmbeddedPrompts.plugins() { kernel.add(plugin) }
-        let result = try await kernel.invoke("Text", "Summarize", ["input": .string(Self.article)])
+        let result = try await kernel.invoke("Text", "Summarize", arguments: ["input": .string(Self.article)])
         #expect(result.model == "local")
         #expect(result.text == ExtractiveSummarizer(maximumLength: 1200).summarize(Self.article))
-        let nothing = try await kernel.invoke("Text", "Summarize", ["input": ""])
+        let nothing = try await kernel.invoke("Text", "Summarize", arguments: ["input": ""])
         #expect(nothing.text == "The text is empty: there is nothing to summarize.")
         let long = try await kernel.invoke(
-            "Text", "Summarize", ["input": .string(Self.article)], settings: ExecutionSettings(maxTokens: 20))
+            "Text", "Summarize", arguments: ["input": .string(Self.article)], settings: ExecutionSettings(maxTokens: 20)
+        )
         #expect(long.text.count <= 81)
     }
 }

@@ -26,7 +26,7 @@ import Testing
             ),
             ([:], "ollama:qwen3:8b", "qwen3:8b at http://127.0.0.1:11434/v1 (chosen by agent.model)"),
         ] as [([String: String], String?, String)])
-    func selectsTheDefaultModel(_ environment: [String: String], _ selected: String?, _ summary: String) throws {
+    func selectsTheDefaultModel(environment: [String: String], selected: String?, summary: String) throws {
         #expect(try ModelCatalog(selected: selected, environment: environment, http: http).summary == summary)
     }
 

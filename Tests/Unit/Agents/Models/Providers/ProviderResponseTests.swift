@@ -220,7 +220,7 @@ import Testing
         var code: ModelError.Code
         var window: Int?
 
-        init(_ status: Int, _ body: String, _ code: ModelError.Code, window: Int? = nil) {
+        init(_ status: Int, body: String, code: ModelError.Code, window: Int? = nil) {
             self.status = status
             self.body = body
             self.code = code
@@ -230,54 +230,67 @@ import Testing
 
     static let failures = [
         Failure(
-            400, #"{"error":{"message":"This model's maximum context length is 8192 tokens."}}"#,
-            .contextLengthExceeded, window: 8_192),
+            400, body: #"{"error":{"message":"This model's maximum context length is 8192 tokens."}}"#,
+            code: .contextLengthExceeded, window: 8_192),
         Failure(
-            400, #"{"error":{"message":"prompt is too long: 213462 tokens > 200000 maximum"}}"#, .contextLengthExceeded,
+            400, body: #"{"error":{"message":"prompt is too long: 213462 tokens > 200000 maximum"}}"#,
+            code: .contextLengthExceeded,
             window: 200_000),
         Failure(
             400,
-            #"[{"error":{"message":"The input token count (9) exceeds the maximum number of tokens allowed (1500)."}}]"#,
-            .contextLengthExceeded, window: 1_500),
+            body:
+                #"[{"error":{"message":"The input token count (9) exceeds the maximum number of tokens allowed (1500)."}}]"#,
+            code: .contextLengthExceeded, window: 1_500),
         Failure(
-            400, #"{"object":"error","message":"Prompt is too large for model with 32768 maximum context length"}"#,
-            .contextLengthExceeded, window: 32_768),
+            400,
+            body: #"{"object":"error","message":"Prompt is too large for model with 32768 maximum context length"}"#,
+            code: .contextLengthExceeded, window: 32_768),
         Failure(
-            400, #"{"error":{"message":"too long","type":"exceed_context_size_error","n_ctx":512}}"#,
-            .contextLengthExceeded, window: 512),
+            400, body: #"{"error":{"message":"too long","type":"exceed_context_size_error","n_ctx":512}}"#,
+            code: .contextLengthExceeded, window: 512),
         Failure(
-            429, #"{"error":{"message":"Request too large for m on tokens per min (TPM): Limit 30000"}}"#,
-            .contextLengthExceeded),
+            429, body: #"{"error":{"message":"Request too large for m on tokens per min (TPM): Limit 30000"}}"#,
+            code: .contextLengthExceeded),
         // https://github.com/openai/codex/pull/4675
         Failure(
-            200, #"{"type":"response.failed","response":{"error":{"code":"context_length_exceeded","message":"x"}}}"#,
-            .contextLengthExceeded),
+            200,
+            body: #"{"type":"response.failed","response":{"error":{"code":"context_length_exceeded","message":"x"}}}"#,
+            code: .contextLengthExceeded),
         // https://github.com/microsoft/autogen/issues/6377
-        Failure(400, #"{"error":{"message":"Invalid 'name': string too long."}}"#, .invalidRequest),
+        Failure(400, body: #"{"error":{"message":"Invalid 'name': string too long."}}"#, code: .invalidRequest),
         Failure(
-            429, #"{"error":{"message":"You exceeded your current quota","code":"insufficient_quota"}}"#,
-            .quotaExhausted),
+            429, body: #"{"error":{"message":"You exceeded your current quota","code":"insufficient_quota"}}"#,
+            code: .quotaExhausted),
         Failure(
-            400, #"{"error":{"message":"Your credit balance is too low to access the Anthropic API."}}"#,
-            .quotaExhausted),
-        Failure(402, #"{"error":{"message":"Insufficient Balance"}}"#, .quotaExhausted),
+            400, body: #"{"error":{"message":"Your credit balance is too low to access the Anthropic API."}}"#,
+            code: .quotaExhausted),
+        Failure(402, body: #"{"error":{"message":"Insufficient Balance"}}"#, code: .quotaExhausted),
         // https://github.com/diegosouzapw/OmniRoute/issues/9504
         Failure(
-            429, #"[{"error":{"message":"You exceeded your current quota.","status":"RESOURCE_EXHAUSTED"}}]"#,
-            .rateLimited),
-        Failure(200, #"{"error":{"message":"Provider returned error","code":429}}"#, .rateLimited),
-        Failure(200, #"{"type":"error","error":{"type":"overloaded_error","message":"Overloaded"}}"#, .serverError),
-        Failure(400, #"{"error":{"message":"Failed to call a function.","code":"tool_use_failed"}}"#, .badResponse),
-        Failure(400, #"{"error":{"message":"The response was filtered","code":"content_filter"}}"#, .contentFiltered),
+            429, body: #"[{"error":{"message":"You exceeded your current quota.","status":"RESOURCE_EXHAUSTED"}}]"#,
+            code: .rateLimited),
+        Failure(200, body: #"{"error":{"message":"Provider returned error","code":429}}"#, code: .rateLimited),
         Failure(
-            403, #"{"error":{"message":"m requires moderation on OpenAI. Your input was flagged."}}"#, .contentFiltered),
+            200, body: #"{"type":"error","error":{"type":"overloaded_error","message":"Overloaded"}}"#,
+            code: .serverError),
+        Failure(
+            400, body: #"{"error":{"message":"Failed to call a function.","code":"tool_use_failed"}}"#,
+            code: .badResponse),
+        Failure(
+            400, body: #"{"error":{"message":"The response was filtered","code":"content_filter"}}"#,
+            code: .contentFiltered),
+        Failure(
+            403, body: #"{"error":{"message":"m requires moderation on OpenAI. Your input was flagged."}}"#,
+            code: .contentFiltered),
         // https://github.com/charmbracelet/crush/issues/279
         Failure(
-            400, #"{"error":{"message":"Provider returned error","metadata":{"raw":"prompt is too long"}}}"#,
-            .contextLengthExceeded),
-        Failure(400, #"[{"error":{"message":"API key not valid. Please pass a valid API key."}}]"#, .unauthorized),
-        Failure(500, #"{"error":{"message":"Jinja Exception: unknown role"}}"#, .invalidRequest),
-        Failure(404, "Not Found", .badConfiguration),
+            400, body: #"{"error":{"message":"Provider returned error","metadata":{"raw":"prompt is too long"}}}"#,
+            code: .contextLengthExceeded),
+        Failure(
+            400, body: #"[{"error":{"message":"API key not valid. Please pass a valid API key."}}]"#,
+            code: .unauthorized),
+        Failure(500, body: #"{"error":{"message":"Jinja Exception: unknown role"}}"#, code: .invalidRequest),
+        Failure(404, body: "Not Found", code: .badConfiguration),
     ]
 
     @Test(arguments: failures, [false, true])

@@ -13,7 +13,7 @@ struct ScriptedProvider {
     var bodies: [JSONValue] { server.requests.map { (try? JSONValue(parsing: $0.body)) ?? .null } }
 
     static func run<Result>(
-        _ profile: ProviderProfile, _ steps: [ScriptedServer.Step], _ body: (ScriptedProvider) async throws -> Result
+        _ profile: ProviderProfile, _ steps: [ScriptedServer.Step], body: (ScriptedProvider) async throws -> Result
     ) async throws -> Result {
         let server = try ScriptedServer(steps)
         return try await server.run { url in

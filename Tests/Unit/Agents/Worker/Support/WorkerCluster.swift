@@ -93,7 +93,7 @@ final class WorkerCluster: Sendable {
 
     /// Runs `body` while a worker is running, and then shuts the worker down gracefully.
     func withWorker(
-        _ configuration: AgentWorkerConfiguration, _ agents: [Agent], _ body: (AgentWorker) async throws -> Void
+        _ configuration: AgentWorkerConfiguration, agents: [Agent], body: (AgentWorker) async throws -> Void
     ) async throws {
         let worker = try AgentWorker(configuration, agents: agents, codec: codec, logger: logger)
         let group = ServiceGroup(

@@ -76,7 +76,7 @@ struct AdministrationTests {
         }
     }
 
-    private func deleteRecords(_ client: TestClient, _ name: String, _ offset: Int64) async throws
+    private func deleteRecords(_ client: TestClient, topic name: String, before offset: Int64) async throws
         -> DeleteRecordsPartitionResult
     {
         let response = try await client.call(
@@ -95,19 +95,19 @@ struct AdministrationTests {
             try await client.createTopic("t")
             try await client.createTopic("compacted", ["cleanup.policy": "compact"])
             for _ in 0..<3 { try await client.produce("t", .of("a", "b")) }
-            #expect(try await deleteRecords(client, "t", 3).lowWatermark == 3)
-            #expect(try await deleteRecords(client, "t", 1).lowWatermark == 3)
-            #expect(try await deleteRecords(client, "t", 7).error == .offsetOutOfRange)
-            #expect(try await deleteRecords(client, "t", -2).error == .offsetOutOfRange)
-            #expect(try await deleteRecords(client, "nowhere", 0).error == .unknownTopicOrPartition)
-            #expect(try await deleteRecords(client, "compacted", -1).error == .policyViolation)
+            #expect(try await deleteRecords(client, topic: "t", before: 3).lowWatermark == 3)
+            #expect(try await deleteRecords(client, topic: "t", before: 1).lowWatermark == 3)
+            #expect(try await deleteRecords(client, topic: "t", before: 7).error == .offsetOutOfRange)
+            #expect(try await deleteRecords(client, topic: "t", before: -2).error == .offsetOutOfRange)
+            #expect(try await deleteRecords(client, topic: "nowhere", before: 0).error == .unknownTopicOrPartition)
+            #expect(try await deleteRecords(client, topic: "compacted", before: -1).error == .policyViolation)
             #expect(try await client.listOffset("t", -2) == 3)
             #expect(try await client.fetch("t", from: 2).error == .offsetOutOfRange)
             #expect(try await client.readAll("t", from: 4) == ["4 -=a", "5 -=b"])
         }
         try await withBroker(in: directory.path) { _, client async throws in
             #expect(try await client.listOffset("t", -2) == 3)
-            #expect(try await deleteRecords(client, "t", -1).lowWatermark == 6)
+            #expect(try await deleteRecords(client, topic: "t", before: -1).lowWatermark == 6)
             #expect(try await client.produce("t", .of("c")).baseOffset == 6)
         }
         #expect(try BrokerCheck.run(directory: directory.path).problems == [])

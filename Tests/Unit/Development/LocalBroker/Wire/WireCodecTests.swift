@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Wire codec")
 struct WireCodecTests {
-    private func encode(_ message: some WireStructure, _ version: Int16, _ isFlexible: Bool) throws -> ByteBuffer {
+    private func encode(_ message: some WireStructure, version: Int16, isFlexible: Bool) throws -> ByteBuffer {
         var wire = WireCodec(writingTo: ByteBuffer(), version: version, isFlexible: isFlexible)
         var copy = message
         try wire.structure(&copy)
@@ -14,7 +14,7 @@ struct WireCodecTests {
     }
 
     private func decode<Message: WireStructure>(
-        _: Message.Type, _ bytes: ByteBuffer, _ version: Int16, _ isFlexible: Bool
+        _: Message.Type, from bytes: ByteBuffer, version: Int16, isFlexible: Bool
     ) throws -> (message: Message, left: Int) {
         var wire = WireCodec(reading: bytes, version: version, isFlexible: isFlexible)
         var message = Message()
@@ -25,14 +25,16 @@ struct WireCodecTests {
     private func roundTrip<Request: WireRequest>(_ request: Request, _ response: Request.Response) throws {
         for version in Request.api.versions {
             let isFlexible = Request.api.isFlexible(version)
-            let requestBytes = try encode(request, version, isFlexible)
-            let (decodedRequest, left) = try decode(Request.self, requestBytes, version, isFlexible)
+            let requestBytes = try encode(request, version: version, isFlexible: isFlexible)
+            let (decodedRequest, left) = try decode(
+                Request.self, from: requestBytes, version: version, isFlexible: isFlexible)
             #expect(left == 0, "\(Request.api.key) version \(version)")
-            #expect(try encode(decodedRequest, version, isFlexible) == requestBytes)
-            let responseBytes = try encode(response, version, isFlexible)
-            let (decodedResponse, rest) = try decode(Request.Response.self, responseBytes, version, isFlexible)
+            #expect(try encode(decodedRequest, version: version, isFlexible: isFlexible) == requestBytes)
+            let responseBytes = try encode(response, version: version, isFlexible: isFlexible)
+            let (decodedResponse, rest) = try decode(
+                Request.Response.self, from: responseBytes, version: version, isFlexible: isFlexible)
             #expect(rest == 0, "\(Request.api.key) version \(version), response")
-            #expect(try encode(decodedResponse, version, isFlexible) == responseBytes)
+            #expect(try encode(decodedResponse, version: version, isFlexible: isFlexible) == responseBytes)
         }
     }
 
@@ -78,13 +80,13 @@ struct WireCodecTests {
         let expected: [UInt8] = [
             0, 0, 0, 0, 0, 0, 0, 2, 0x63, 0, 0, 0, 0, 2, 0, 0, 0, 1, 2, 0x68, 0, 0, 0, 2, 0, 0, 0x80, 0, 0, 0, 0,
         ]
-        #expect(Array(try encode(response, 0, true).readableBytesView) == expected)
+        #expect(Array(try encode(response, version: 0, isFlexible: true).readableBytesView) == expected)
     }
 
     @Test("the leader epoch is encoded from version 6 of OffsetCommit and version 2 of TxnOffsetCommit")
     func leaderEpochs() throws {
         func size(_ message: some WireStructure, _ version: Int16) throws -> Int {
-            try encode(message, version, false).readableBytes
+            try encode(message, version: version, isFlexible: false).readableBytes
         }
         let plain = OffsetCommitRequest(topics: [OffsetCommitTopic(name: "t", partitions: [OffsetCommitPartition()])])
         #expect(try size(plain, 6) - size(plain, 5) == 4)
@@ -186,7 +188,8 @@ struct WireCodecTests {
         // These bytes are a version 9 (flexible) Metadata request for the topic "ab", as specified in the protocol
         // guide.
         let bytes: [UInt8] = [2, 3, 0x61, 0x62, 0, 1, 0, 0, 0]
-        let (request, left) = try decode(MetadataRequest.self, ByteBuffer(bytes: bytes), 9, true)
+        let (request, left) = try decode(
+            MetadataRequest.self, from: ByteBuffer(bytes: bytes), version: 9, isFlexible: true)
         #expect(left == 0)
         #expect(request.topics?.map(\.name) == ["ab"])
         #expect(request.allowsAutoTopicCreation)
@@ -195,7 +198,8 @@ struct WireCodecTests {
     @Test("unknown tagged fields are skipped")
     func taggedFields() throws {
         let bytes: [UInt8] = [2, 0x61, 2, 0x62, 1, 5, 2, 9, 9]
-        let (request, left) = try decode(ApiVersionsRequest.self, ByteBuffer(bytes: bytes), 3, true)
+        let (request, left) = try decode(
+            ApiVersionsRequest.self, from: ByteBuffer(bytes: bytes), version: 3, isFlexible: true)
         #expect(left == 0)
         #expect(request.clientSoftwareName == "a")
     }
@@ -205,7 +209,9 @@ struct WireCodecTests {
         let huge: [UInt8] = isFlexible ? [0xff, 0xff, 0xff, 0xff, 0x07] : [0x7f, 0xff, 0xff, 0xff]
         let version: Int16 = isFlexible ? 9 : 1
         #expect(throws: WireError.self) {
-            _ = try decode(MetadataRequest.self, ByteBuffer(bytes: huge + [1, 2, 3]), version, isFlexible)
+            _ = try decode(
+                MetadataRequest.self, from: ByteBuffer(bytes: huge + [1, 2, 3]), version: version,
+                isFlexible: isFlexible)
         }
     }
 
@@ -213,8 +219,9 @@ struct WireCodecTests {
     func fuzz(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
         let valid = try encode(
-            FetchRequest(topics: [FetchTopic(name: "topic", partitions: [FetchPartition(), FetchPartition()])]), 12,
-            true)
+            FetchRequest(topics: [FetchTopic(name: "topic", partitions: [FetchPartition(), FetchPartition()])]),
+            version: 12,
+            isFlexible: true)
         for _ in 0..<3000 {
             var bytes = Array(valid.readableBytesView)
             for _ in 0..<Int.random(in: 1...4, using: &random) {
@@ -222,9 +229,13 @@ struct WireCodecTests {
             }
             bytes.removeLast(Int.random(in: 0...3, using: &random))
             let version = Int16.random(in: 0...12, using: &random)
-            _ = try? decode(FetchRequest.self, ByteBuffer(bytes: bytes), version, version % 2 == 0)
-            _ = try? decode(JoinGroupRequest.self, ByteBuffer(bytes: bytes), version, version % 2 == 0)
-            _ = try? decode(CreateTopicsRequest.self, ByteBuffer(bytes: bytes), version, version % 2 == 0)
+            _ = try? decode(
+                FetchRequest.self, from: ByteBuffer(bytes: bytes), version: version, isFlexible: version % 2 == 0)
+            _ = try? decode(
+                JoinGroupRequest.self, from: ByteBuffer(bytes: bytes), version: version, isFlexible: version % 2 == 0)
+            _ = try? decode(
+                CreateTopicsRequest.self, from: ByteBuffer(bytes: bytes), version: version, isFlexible: version % 2 == 0
+            )
         }
     }
 }

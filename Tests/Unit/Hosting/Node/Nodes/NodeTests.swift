@@ -12,7 +12,7 @@ import Testing
 /// Tests running an application's nodes as services inside another program.
 @Suite struct NodeTests {
     /// Creates a context with free ports, a temporary data directory and the given additional settings.
-    private func context(_ role: String, _ directory: TemporaryDirectory, _ settings: [String: String] = [:]) throws
+    private func context(role: String, directory: TemporaryDirectory, settings: [String: String] = [:]) throws
         -> NodeContext
     {
         let listeners = ["broker", "registry", "admin", "silo", "cluster", "gateway"].map {
@@ -29,17 +29,19 @@ import Testing
     @Test(.timeLimit(.minutes(5))) func runsCompleteClusterInOneProcess() async throws {
         let directory = try TemporaryDirectory()
         let application = Orchestra()
-        let broker = try Node.broker(of: Orchestra(), context("broker", directory))
+        let broker = try Node.broker(of: Orchestra(), context(role: "broker", directory: directory))
         try await whileRunning([broker]) {
             let logs = try await broker.ready()
             var settings = [
                 "kafka.bootstrap.servers": try #require(logs["kafka"]), "registry.url": try #require(logs["registry"]),
             ]
-            let silo = try Node.silo(of: application, context("silo", directory, settings))
+            let silo = try Node.silo(of: application, context(role: "silo", directory: directory, settings: settings))
             try await whileRunning([silo]) {
                 settings["cluster.seeds"] = try await silo.ready()["calls"]
-                let worker = try Node.worker(of: application, context("agent", directory, settings))
-                let gateway = try Node.gateway(of: application, context("gateway", directory, settings))
+                let worker = try Node.worker(
+                    of: application, context(role: "agent", directory: directory, settings: settings))
+                let gateway = try Node.gateway(
+                    of: application, context(role: "gateway", directory: directory, settings: settings))
                 try await whileRunning([worker, gateway]) {
                     _ = try await worker.ready()
                     let url = try #require(try await gateway.ready()["gateway"])

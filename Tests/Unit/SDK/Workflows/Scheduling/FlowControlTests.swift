@@ -17,7 +17,7 @@ import Testing
         }
     }
 
-    private func start(_ count: Int, _ limits: FlowControl, _ client: OrchestraClient, prefix: String = "j")
+    private func start(_ count: Int, limits: FlowControl, client: OrchestraClient, prefix: String = "j")
         async throws -> [WorkflowHandle<Job>]
     {
         var jobs: [WorkflowHandle<Job>] = []
@@ -35,10 +35,10 @@ import Testing
         let cluster = try await TestCluster(workflows: [Job.self])
         let origin = cluster.now
         let limits = FlowControl(key: "a", concurrency: 2)
-        var jobs = try await start(5, limits, cluster.client)
-        jobs += try await start(1, FlowControl(key: "b", concurrency: 2), cluster.client, prefix: "b")
+        var jobs = try await start(5, limits: limits, client: cluster.client)
+        jobs += try await start(1, limits: FlowControl(key: "b", concurrency: 2), client: cluster.client, prefix: "b")
         let acme = try cluster.client(as: Caller(tenant: "acme", user: "ada"))
-        jobs += try await start(1, limits, acme)
+        jobs += try await start(1, limits: limits, client: acme)
         try await cluster.advance(by: .zero)
         let queue = try #require(await cluster.client.flowControlQueue(of: "Job", key: "a"))
         #expect((queue.running, queue.waiting, queue.waitingCount) == (["j0", "j1"], ["j2", "j3", "j4"], 3))
@@ -54,7 +54,7 @@ import Testing
         let origin = cluster.now
         let limits = FlowControl(concurrency: 1)
         let failing = try await cluster.client.start(Job(limits: limits, fails: true))
-        let jobs = try await start(4, limits, cluster.client)
+        let jobs = try await start(4, limits: limits, client: cluster.client)
         try await jobs[1].cancel()
         try await cluster.advance(by: .seconds(70))
         #expect(try await cluster.client.flowControlQueue(of: "Job", key: "")?.waiting == ["j2", "j3"])
@@ -73,9 +73,9 @@ import Testing
         let cluster = try await TestCluster(workflows: [Job.self])
         let origin = cluster.now
         let limits = FlowControl(rate: .init(2, per: .seconds(10)))
-        var jobs = try await start(1, limits, cluster.client, prefix: "first")
+        var jobs = try await start(1, limits: limits, client: cluster.client, prefix: "first")
         try await cluster.advance(by: .seconds(7))
-        jobs += try await start(4, limits, cluster.client)
+        jobs += try await start(4, limits: limits, client: cluster.client)
         #expect(try await startTimes(jobs, since: origin) == [0, 7, 10, 17, 20])
     }
 
@@ -83,9 +83,9 @@ import Testing
         let cluster = try await TestCluster(workflows: [Job.self])
         let origin = cluster.now
         let limits = FlowControl(debounce: .seconds(10))
-        let replaced = try await start(2, limits, cluster.client, prefix: "early")
+        let replaced = try await start(2, limits: limits, client: cluster.client, prefix: "early")
         try await cluster.advance(by: .seconds(9))
-        #expect(try await startTimes(start(1, limits, cluster.client), since: origin) == [19])
+        #expect(try await startTimes(start(1, limits: limits, client: cluster.client), since: origin) == [19])
         for job in replaced { #expect(try await job.status().status == .cancelled) }
     }
 

@@ -84,7 +84,8 @@ import Testing
                 let key = keys.randomElement(using: &random)!
                 let input =
                     Bool.random(using: &random)
-                    ? try event(key, &batch, &next) : try call(key, &batch, &next, &nextReplies)
+                    ? try event(key, batch: &batch, next: &next)
+                    : try call(key, batch: &batch, next: &next, replies: &nextReplies)
                 inputs.append(input)
             }
             let before = state.grains.count
@@ -93,11 +94,11 @@ import Testing
             guard let transaction = output.transaction else {
                 // Nothing was committed, so the model must be unchanged and no reminder can have fired.
                 state.reinstate(batch.timers)
-                return try requireEqual(next, model, "a batch without a transaction changes nothing")
+                return try requireEqual(next, model, message: "a batch without a transaction changes nothing")
             }
             guard Int.random(in: 0..<4, using: &random) > 0 else {
                 state.reinstate(batch.timers)
-                return try requireEqual(before, state.grains.count, "an aborted batch changes nothing")
+                return try requireEqual(before, state.grains.count, message: "an aborted batch changes nothing")
             }
             changelog += transaction.records.filter { $0.topic == Topics.state }
             state.apply(output, fired: batch.timers)
@@ -106,7 +107,8 @@ import Testing
             for (call, reply) in output.replies {
                 let value = try MessageCoding.decode(Int.self, from: reply)
                 try requireEqual(
-                    value, nextReplies[call.request.requestID]?.total, "the reply of \(call.request.requestID)")
+                    value, nextReplies[call.request.requestID]?.total, message: "the reply of \(call.request.requestID)"
+                )
             }
         }
 
@@ -120,7 +122,7 @@ import Testing
                     live: state.liveGrain(group.grain), inputs: group.inputs,
                     memory: state.memory(of: group.inputs, of: group.grain, at: now, open: &pages), now: now,
                     sequence: sequence)
-                try requireEqual(job.runImmediately(), true, "the counter's handlers do not suspend")
+                try requireEqual(job.runImmediately(), true, message: "the counter's handlers do not suspend")
                 finished.append(job)
             }
             var output = BatchOutput(
@@ -133,7 +135,7 @@ import Testing
         }
 
         private mutating func event(
-            _ key: String, _ batch: inout Batch, _ next: inout [String: Expected]
+            _ key: String, batch: inout Batch, next: inout [String: Expected]
         ) throws -> TurnInput {
             let number = Int.random(in: 1...9, using: &random)
             let text: String
@@ -170,8 +172,8 @@ import Testing
         }
 
         private mutating func call(
-            _ key: String, _ batch: inout Batch, _ next: inout [String: Expected],
-            _ replies: inout [String: (total: Int, at: Timestamp)]
+            _ key: String, batch: inout Batch, next: inout [String: Expected],
+            replies: inout [String: (total: Int, at: Timestamp)]
         ) throws -> TurnInput {
             let number = Int.random(in: 1...9, using: &random)
             // Use few IDs, so that many requests are duplicates and some arrive after the deduplication window. Each ID
@@ -212,12 +214,13 @@ import Testing
                 }
             }
             restored.finishRestore()
-            try requireEqual(records(restored), records(state), "a restore gives the committed state")
-            try requireEqual(pages(restored), pages(state), "the cached replies")
+            try requireEqual(records(restored), records(state), message: "a restore gives the committed state")
+            try requireEqual(pages(restored), pages(state), message: "the cached replies")
             // Exclude replies, because a restored partition drops expired pages only when it checks its timers.
             try requireEqual(
-                restored.stateBytes - restored.replies.bytes, state.stateBytes - state.replies.bytes, "the state size")
-            try requireEqual(restored.progress, state.progress, "the progress")
+                restored.stateBytes - restored.replies.bytes, state.stateBytes - state.replies.bytes,
+                message: "the state size")
+            try requireEqual(restored.progress, state.progress, message: "the progress")
             state = restored
         }
 
@@ -235,25 +238,26 @@ import Testing
                 let record = records(state)[id]
                 let expected = model[key]
                 guard let expected else {
-                    try requireEqual(record == nil, true, "\(key) has no state")
+                    try requireEqual(record == nil, true, message: "\(key) has no state")
                     continue
                 }
                 let encoded = try record.flatMap { try EncodedState($0) }
                 let grain = try encoded.flatMap { try StateFormat<Counter>.json.decode($0, codec) }
-                try requireEqual(grain?.total, expected.total, "the total of \(key)")
-                try requireEqual(record?.timers.first?.dueAt, expected.timer, "the timer of \(key)")
+                try requireEqual(grain?.total, expected.total, message: "the total of \(key)")
+                try requireEqual(record?.timers.first?.dueAt, expected.timer, message: "the timer of \(key)")
                 let list = record?.lists.first.map { ListID(grain: id, name: $0.name, life: $0.life) }
                 let notes = list.map { state.lists.read($0, from: 0, limit: .max) } ?? []
                 try requireEqual(
                     notes.map { String(decoding: $0, as: UTF8.self) }, expected.notes.map(String.init),
-                    "the notes of \(key)")
+                    message: "the notes of \(key)")
                 let version = state.version(of: id)
-                try requireEqual(version >= lastVersions[id] ?? 0, true, "the version of \(key) never decreases")
+                try requireEqual(
+                    version >= lastVersions[id] ?? 0, true, message: "the version of \(key) never decreases")
                 lastVersions[id] = version
             }
         }
 
-        private func requireEqual<Value: Equatable>(_ actual: Value, _ expected: Value, _ what: String) throws {
+        private func requireEqual<Value: Equatable>(_ actual: Value, _ expected: Value, message what: String) throws {
             guard actual != expected else { return }
             throw TestFailure("\(what): \(actual) instead of \(expected)")
         }

@@ -62,31 +62,32 @@ import Testing
     /// makes, and the expected JSON afterwards.
     @Test(arguments: [
         Change(
-            #"{"entries":[],"extra":{"b":1.50,"a":"ä"},"pending":{},"state":{"closed":{}}}"#, { _ in },
-            #"{"entries":[],"extra":{"a":"ä","b":1.50},"pending":{},"state":{"closed":{}}}"#),
+            old: #"{"entries":[],"extra":{"b":1.50,"a":"ä"},"pending":{},"state":{"closed":{}}}"#, turn: { _ in },
+            new: #"{"entries":[],"extra":{"a":"ä","b":1.50},"pending":{},"state":{"closed":{}}}"#),
         // Properties that the turn removes are known to this version, so they are dropped.
         Change(
-            #"{"entries":[],"extra":1,"note":"x","pending":{"a":1,"b":2},"state":{"open":{"by":"ada"}}}"#,
-            {
+            old: #"{"entries":[],"extra":1,"note":"x","pending":{"a":1,"b":2},"state":{"open":{"by":"ada"}}}"#,
+            turn: {
                 $0.note = nil
                 $0.pending["a"] = nil
                 $0.state = .closed
-            }, #"{"entries":[],"extra":1,"pending":{"b":2},"state":{"closed":{}}}"#),
+            }, new: #"{"entries":[],"extra":1,"pending":{"b":2},"state":{"closed":{}}}"#),
         // Elements keep their unknown properties when an earlier element is removed.
         Change(
-            #"{"entries":[{"amount":1,"extra":1},{"amount":2,"extra":2},{"amount":3,"extra":3}],"pending":{},"state":{"closed":{}}}"#,
-            { $0.entries.remove(at: 1) },
-            #"{"entries":[{"amount":1,"extra":1},{"amount":3,"extra":3}],"pending":{},"state":{"closed":{}}}"#),
+            old:
+                #"{"entries":[{"amount":1,"extra":1},{"amount":2,"extra":2},{"amount":3,"extra":3}],"pending":{},"state":{"closed":{}}}"#,
+            turn: { $0.entries.remove(at: 1) },
+            new: #"{"entries":[{"amount":1,"extra":1},{"amount":3,"extra":3}],"pending":{},"state":{"closed":{}}}"#),
         // Elements keep their unknown properties when an element is appended.
         Change(
-            #"{"entries":[{"amount":1,"extra":1}],"pending":{},"state":{"closed":{}}}"#,
-            { $0.entries.append(Ledger.Entry(amount: 7)) },
-            #"{"entries":[{"amount":1,"extra":1},{"amount":7}],"pending":{},"state":{"closed":{}}}"#),
+            old: #"{"entries":[{"amount":1,"extra":1}],"pending":{},"state":{"closed":{}}}"#,
+            turn: { $0.entries.append(Ledger.Entry(amount: 7)) },
+            new: #"{"entries":[{"amount":1,"extra":1},{"amount":7}],"pending":{},"state":{"closed":{}}}"#),
         // An element keeps its unknown properties when it is modified.
         Change(
-            #"{"entries":[{"amount":1,"extra":1},{"amount":2,"extra":2}],"pending":{},"state":{"closed":{}}}"#,
-            { $0.entries[0].amount = 9 },
-            #"{"entries":[{"amount":9,"extra":1},{"amount":2,"extra":2}],"pending":{},"state":{"closed":{}}}"#),
+            old: #"{"entries":[{"amount":1,"extra":1},{"amount":2,"extra":2}],"pending":{},"state":{"closed":{}}}"#,
+            turn: { $0.entries[0].amount = 9 },
+            new: #"{"entries":[{"amount":9,"extra":1},{"amount":2,"extra":2}],"pending":{},"state":{"closed":{}}}"#),
     ])
     func unknownPropertiesSurvive(_ change: Change) throws {
         let coder = JSONStateCoder { Ledger() }
@@ -119,7 +120,7 @@ import Testing
         var turn: @Sendable (inout Ledger) -> Void
         var new: String
 
-        init(_ old: String, _ turn: @escaping @Sendable (inout Ledger) -> Void, _ new: String) {
+        init(old: String, turn: @escaping @Sendable (inout Ledger) -> Void, new: String) {
             self.old = old
             self.turn = turn
             self.new = new

@@ -303,7 +303,7 @@ import Testing
                     while !isOver.value {
                         generation += 1
                         let life = random.use { Int64.random(in: 1...40, using: &$0) }
-                        let silo = try CompetingSilo(name, generation, log, codec, clock)
+                        let silo = try CompetingSilo(name, generation: generation, log: log, codec: codec, clock: clock)
                         try await silo.run(for: .milliseconds(life))
                     }
                 }
@@ -316,7 +316,7 @@ import Testing
             isOver.use { $0 = true }
             try await group.waitForAll()
         }
-        let last = try CompetingSilo("silo-4", 1, log, codec, clock)
+        let last = try CompetingSilo("silo-4", generation: 1, log: log, codec: codec, clock: clock)
         let total = try await last.totalWhenIdle(keys: 7)
         #expect(total == count, "seed \(seed)")
     }
@@ -327,7 +327,7 @@ private final class CompetingSilo: Sendable {
     private let producer: SharedProducer
     private let partitions: [PartitionBench]
 
-    init(_ name: String, _ generation: Int64, _ log: MemoryLog, _ codec: MemoryCodec, _ clock: TestClock) throws {
+    init(_ name: String, generation: Int64, log: MemoryLog, codec: MemoryCodec, clock: TestClock) throws {
         let producer = SharedProducer(logger: quiet, on: QueueExecutor.tests) { log.makeProducer(name) }
         self.producer = producer
         partitions = try (0..<2).map { partition in

@@ -82,7 +82,7 @@ import Testing
     // MARK: Followers
 
     /// Writes a grain to the changelog, as another silo would.
-    private func write(_ bench: PartitionBench, _ key: String, _ state: String) throws {
+    private func write(to bench: PartitionBench, key: String, state: String) throws {
         let record = GrainStateRecord(
             version: 1, committedAt: bench.clock.wall, codec: .json, state: Bytes(state.utf8))
         bench.log.append(
@@ -103,7 +103,7 @@ import Testing
 
     @Test func standbyPausedPastRetentionRestartsRestore() async throws {
         let bench = try PartitionBench(isAssigned: false)
-        try write(bench, "a", #"{"total":1}"#)
+        try write(to: bench, key: "a", state: #"{"total":1}"#)
         try await bench.serve { (bench: PartitionBench) async throws in
             try await eventually("the standby has read the grain") { grainCount(bench) == 1 }
             // Simulate a suspended process that checks its clock before it reads more records.
@@ -120,7 +120,7 @@ import Testing
 
     @Test func reportsUnreadChangelogRecords() async throws {
         let bench = try PartitionBench(codec: MemoryCodec(needsFetching: true), isAssigned: false)
-        for key in ["a", "b", "c"] { try write(bench, key, #"{"total":1}"#) }
+        for key in ["a", "b", "c"] { try write(to: bench, key: key, state: #"{"total":1}"#) }
         bench.codec.isReachable = false
         try await bench.serve { (bench: PartitionBench) async throws in
             try await eventually("three records are unread") { bench.runtime.use { $0.report }.unread == 3 }
@@ -133,7 +133,7 @@ import Testing
     /// librdkafka reports the end of a partition only after no records have arrived for a while.
     @Test func continuouslyWrittenPartitionCanBeTakenOver() async throws {
         let bench = try PartitionBench(isAssigned: false)
-        for key in ["a", "b", "c"] { try write(bench, key, #"{"total":1}"#) }
+        for key in ["a", "b", "c"] { try write(to: bench, key: key, state: #"{"total":1}"#) }
         bench.log.hideEnds()
         try await bench.serve { (bench: PartitionBench) async throws in
             try await eventually("all records are read") { grainCount(bench) == 3 }
@@ -145,7 +145,7 @@ import Testing
     /// A changelog without new records does not need to be read again.
     @Test func standbyOfQuietPartitionKeepsState() async throws {
         let bench = try PartitionBench(isAssigned: false)
-        try write(bench, "a", #"{"total":1}"#)
+        try write(to: bench, key: "a", state: #"{"total":1}"#)
         let questions = Locked(0)
         bench.log.setWatermarkHook { questions.use { $0 += 1 } }
         try await bench.serve { (bench: PartitionBench) async throws in
@@ -167,7 +167,7 @@ import Testing
             succession: TestOwnerFencing { _ in isReleased.value ? .released : nil })
         let claim = PartitionClaim(
             silo: "silo-0", generation: 1, transactionalId: "silo-0", claimedAt: bench.clock.wall)
-        try write(bench, "a", #"{"total":1}"#)
+        try write(to: bench, key: "a", state: #"{"total":1}"#)
         bench.log.append(
             ProducerRecord(
                 topic: Topics.state, partition: 0, key: ChangelogKey.claim(silo: claim.silo).bytes,
@@ -185,7 +185,7 @@ import Testing
 
     @Test func restoreExceedingRetentionRestarts() async throws {
         let bench = try PartitionBench()
-        try write(bench, "a", #"{"total":1}"#)
+        try write(to: bench, key: "a", state: #"{"total":1}"#)
         bench.log.append(try progress(bench))
         let isSlow = Locked(true)
         // Advance the clock once, after the claim and during the restore.

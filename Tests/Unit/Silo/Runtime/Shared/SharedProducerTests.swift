@@ -222,7 +222,7 @@ import Testing
 
     private func expect(
         _ expected: KafkaError.Kind, _ comment: Comment? = nil, sourceLocation: SourceLocation = #_sourceLocation,
-        _ body: () async throws -> Void
+        body: () async throws -> Void
     ) async {
         let actual = await kind(body)
         #expect(actual == expected, comment, sourceLocation: sourceLocation)

@@ -237,7 +237,7 @@ func code(_ body: () async throws -> Void) async -> OrchestraError.Code? {
 /// Expects a call to fail with an error of this code.
 func expectCode(
     _ expected: OrchestraError.Code, _ comment: Comment? = nil, sourceLocation: SourceLocation = #_sourceLocation,
-    _ body: () async throws -> Void
+    body: () async throws -> Void
 ) async {
     let actual = await code(body)
     #expect(actual == expected, comment, sourceLocation: sourceLocation)

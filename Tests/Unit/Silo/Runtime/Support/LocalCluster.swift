@@ -143,7 +143,7 @@ final class SiloGroup: Sendable {
     }
 
     /// Runs a silo as a member of every view. The silo leaves when `body` returns or throws.
-    func serve(_ name: String, _ silo: Silo, _ body: () async throws -> Void) async throws {
+    func serve(_ name: String, silo: Silo, body: () async throws -> Void) async throws {
         let group = ServiceGroup(
             configuration: .init(services: [.init(service: silo)], logger: cluster.logger))
         state.withLock { $0.silos[name] = silo }

@@ -32,7 +32,7 @@ import Testing
     }
 
     /// Waits for a condition while advancing the clock, so that scheduled checks of the workflow function run.
-    private func eventually(_ what: String, _ desk: WorkflowBench, _ condition: () throws -> Bool) async throws {
+    private func eventually(_ what: String, on desk: WorkflowBench, condition: () throws -> Bool) async throws {
         try await OrchestraTestSupport.eventually(what) {
             desk.bench.clock.advance(.milliseconds(3))
             return try condition()
@@ -55,11 +55,11 @@ import Testing
         let desk = try WorkflowBench(workflows: [Fan.self])
         try desk.start(Fan(count: 6, bytes: 3_400_000))
         try await desk.serve { desk in
-            try await eventually("all tasks are scheduled", desk) {
+            try await eventually("all tasks are scheduled", on: desk) {
                 desk.bench.log.records(Topics.agentTasks).count == 6
             }
             for task in try desk.tasks { try answer(desk, task, error: "the model is unavailable") }
-            try await eventually("all tasks are retried", desk) {
+            try await eventually("all tasks are retried", on: desk) {
                 desk.bench.log.records(Topics.agentTasks).count == 12
             }
         }
@@ -72,9 +72,11 @@ import Testing
         try desk.start(Fan(count: 1_500, bytes: 1))
         let error = String(repeating: "too many requests ", count: 60)
         try await desk.serve { desk in
-            try await eventually("all are scheduled", desk) { desk.bench.log.records(Topics.agentTasks).count == 1_500 }
+            try await eventually("all are scheduled", on: desk) {
+                desk.bench.log.records(Topics.agentTasks).count == 1_500
+            }
             for task in try desk.tasks { try answer(desk, task, error: error) }
-            try await eventually("all tasks are retried", desk) {
+            try await eventually("all tasks are retried", on: desk) {
                 desk.bench.log.records(Topics.agentTasks).count == 3_000
             }
         }
@@ -150,7 +152,7 @@ import Testing
         let desk = try WorkflowBench(workflows: [Slow.self])
         try desk.start(Slow())
         try await desk.serve { desk in
-            try await eventually("the workflow has completed", desk) {
+            try await eventually("the workflow has completed", on: desk) {
                 try desk.bench.committed(GrainID(type: "workflow", key: "w")) != nil
                     && desk.state.status == .completed
             }
@@ -172,14 +174,14 @@ import Testing
             try await desk.until { !$0.waiting.isEmpty }
             desk.bench.log.blockCommits(true)
             async let signal = desk.workflow.send(DeliverSignal("go", 1))
-            try await eventually("the signal is being committed", desk) { desk.bench.log.blockedCommits == 1 }
+            try await eventually("the signal is being committed", on: desk) { desk.bench.log.blockedCommits == 1 }
             async let end = desk.workflow.send(CancelWorkflow(reason: "enough"))
-            try await eventually("the cancellation waits", desk) {
+            try await eventually("the cancellation waits", on: desk) {
                 desk.bench.runtime.withPartition { !$0.mailbox.isEmpty }
             }
             desk.bench.log.blockCommits(false)
             _ = try await (signal, end)
-            try await eventually("the workflow is cancelled", desk) { try desk.state.status == .cancelled }
+            try await eventually("the workflow is cancelled", on: desk) { try desk.state.status == .cancelled }
             try await desk.bench.idle()
         }
         #expect(desk.bench.log.records(Topics.agentTasks).count < 6)

@@ -24,7 +24,7 @@ final class ScriptedRegistry: Sendable {
                 connection.respond(status, #"{"error_code": \#(status), "message": "scripted failure"}"#)
                 return true
             }
-            ScriptedRegistry.handle(request, connection, state)
+            ScriptedRegistry.handle(request, connection: connection, state: state)
             return true
         }
     }
@@ -66,7 +66,7 @@ final class ScriptedRegistry: Sendable {
     }
 
     private static func handle(
-        _ request: ScriptedServer.Request, _ connection: ScriptedServer.Connection, _ state: Shared
+        _ request: ScriptedServer.Request, connection: ScriptedServer.Connection, state: Shared
     ) {
         if request.target.hasSuffix("/versions"), request.method == "POST",
             case .string(let text) = (try? JSONValue(parsing: request.body))?["schema"]

@@ -6,7 +6,7 @@ import Testing
 
 /// Tests the resolution rules that fastavro either does not check or implements differently from the specification.
 @Suite struct SchemaResolverTests {
-    private func resolve(_ value: AvroValue, _ writer: String, _ reader: String) throws -> AvroValue {
+    private func resolve(_ value: AvroValue, writer: String, reader: String) throws -> AvroValue {
         let resolver = SchemaResolver(reader: try AvroSchema(parsing: reader), writer: try AvroSchema(parsing: writer))
         return try resolver.resolve(value)
     }
@@ -14,40 +14,43 @@ import Testing
     /// A branch with the value's own type takes precedence over a branch that the value could be promoted to.
     @Test func unionPrefersTheSameType() throws {
         let value = AvroValue.bytes([0xff])
-        #expect(try resolve(value, #""bytes""#, #"["string", "bytes"]"#) == .union(branch: 1, value))
-        #expect(try resolve(.int(3), #""int""#, #"["double", "long"]"#) == .union(branch: 0, .double(3)))
+        #expect(try resolve(value, writer: #""bytes""#, reader: #"["string", "bytes"]"#) == .union(branch: 1, value))
+        #expect(
+            try resolve(.int(3), writer: #""int""#, reader: #"["double", "long"]"#) == .union(branch: 0, .double(3)))
     }
 
     @Test func unknownSymbolBecomesTheDefault() throws {
         let writer = #"{"type": "enum", "name": "E", "symbols": ["A", "B"]}"#
         let reader = #"{"type": "enum", "name": "E", "symbols": ["A"], "default": "A"}"#
-        #expect(try resolve(.enumeration("B"), writer, reader) == .enumeration("A"))
+        #expect(try resolve(.enumeration("B"), writer: writer, reader: reader) == .enumeration("A"))
         let strict = #"{"type": "enum", "name": "E", "symbols": ["A"]}"#
-        let error = #expect(throws: AvroError.self) { try resolve(.enumeration("B"), writer, strict) }
+        let error = #expect(throws: AvroError.self) { try resolve(.enumeration("B"), writer: writer, reader: strict) }
         #expect(error?.code == .incompatibleSchema)
     }
 
     @Test func promotesToFloat() throws {
-        #expect(try resolve(.int(16_777_217), #""int""#, #""float""#) == .float(16_777_216))
-        #expect(try resolve(.long(1 << 40), #""long""#, #""float""#) == .float(1_099_511_627_776))
+        #expect(try resolve(.int(16_777_217), writer: #""int""#, reader: #""float""#) == .float(16_777_216))
+        #expect(try resolve(.long(1 << 40), writer: #""long""#, reader: #""float""#) == .float(1_099_511_627_776))
     }
 
     @Test func rejectsInvalidUTF8WhenPromotingBytesToString() {
-        let error = #expect(throws: AvroError.self) { try resolve(.bytes([0xc3]), #""bytes""#, #""string""#) }
+        let error = #expect(throws: AvroError.self) {
+            try resolve(.bytes([0xc3]), writer: #""bytes""#, reader: #""string""#)
+        }
         #expect(error?.code == .invalidUTF8)
     }
 
     /// A union can be read as one of its branch types if the value has that type.
     @Test func readsUnionAsBranchType() throws {
         let writer = #"["null", "int"]"#
-        #expect(try resolve(.union(branch: 1, .int(1)), writer, #""int""#) == .int(1))
-        #expect(throws: AvroError.self) { try resolve(.union(branch: 0, .null), writer, #""int""#) }
+        #expect(try resolve(.union(branch: 1, .int(1)), writer: writer, reader: #""int""#) == .int(1))
+        #expect(throws: AvroError.self) { try resolve(.union(branch: 0, .null), writer: writer, reader: #""int""#) }
     }
 
     @Test func rejectsDifferentRecordType() {
         let writer = #"{"type": "record", "name": "W", "fields": []}"#
         let reader = #"{"type": "record", "name": "R", "fields": []}"#
-        let error = #expect(throws: AvroError.self) { try resolve(.record([]), writer, reader) }
+        let error = #expect(throws: AvroError.self) { try resolve(.record([]), writer: writer, reader: reader) }
         #expect(error?.code == .wrongRecord)
     }
 
@@ -55,7 +58,7 @@ import Testing
         let writer = #"{"type": "record", "name": "R", "fields": [{"name": "a", "type": "string"}]}"#
         let reader = #"{"type": "record", "name": "R", "fields": [{"name": "a", "type": "int"}]}"#
         let value = AvroValue.record([AvroValue.Field(name: "a", value: .string("x"))])
-        let error = #expect(throws: AvroError.self) { try resolve(value, writer, reader) }
+        let error = #expect(throws: AvroError.self) { try resolve(value, writer: writer, reader: reader) }
         #expect(error?.message == "field \"a\": Cannot read string as int.")
     }
 

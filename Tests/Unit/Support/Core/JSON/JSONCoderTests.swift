@@ -79,7 +79,8 @@ import Testing
 
     @Test func writesAndReadsJournals() throws {
         let text = "a \"quoted\" \\ line\n, \u{1}, ü"
-        var approval = StepRequest("approval", .approval, "editors", input: text, timeout: .seconds(3_600))
+        var approval = StepRequest(
+            "approval", kind: .approval, target: "editors", input: text, timeout: .seconds(3_600))
         approval.approval = .init(
             onTimeout: .escalate(to: "chief", timeout: .seconds(60), onTimeout: .approve), rule: .requesterMayReject)
         let completion = StepCompletion(
