@@ -162,9 +162,9 @@ public struct UserSession: Sendable {
         }
         // The index receives the subscription a few milliseconds after the session. This is not a long poll, because
         // that would not end if the subscription is deleted in between.
-        let deadline = cluster.clock.now() + .seconds(10)
+        let deadline = cluster.clock.now + .seconds(10)
         while try await !cluster.hasCompletionSubscribers(in: Tenant(owning: grain.id.key)) {
-            guard cluster.clock.now() < deadline, !Task.isCancelled else {
+            guard cluster.clock.now < deadline, !Task.isCancelled else {
                 throw OrchestraError(
                     .deadlineExceeded, "The subscription is stored, but it has not taken effect yet.",
                     nextStep: "Repeat the request with the same idempotency key, or list the subscriptions.")

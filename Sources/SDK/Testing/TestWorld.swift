@@ -185,32 +185,14 @@ final class TestWorld: GrainCallHandler {
     private func query(
         _ request: GrainCallRequest, of silo: Silo, timeout: Duration
     ) async throws(OrchestraError) -> GrainCallReply {
-        typealias Outcome = Result<GrainCallReply, OrchestraError>
-        let first = await withTaskGroup(of: Outcome.self, returning: Outcome?.self) { group in
-            group.addTask {
-                do throws(OrchestraError) {
-                    return .success(try await self.send(request, to: silo))
-                } catch {
-                    return .failure(error)
-                }
-            }
-            group.addTask {
-                do {
-                    try await self.clock.waitForTimeout(timeout)
-                } catch {
-                    return .failure(OrchestraError(.unavailable, "The query was cancelled."))
-                }
-                return .failure(
-                    OrchestraError(
-                        .deadlineExceeded, "A query of \(request.grain) timed out while the test cluster was idle.",
-                        nextStep: "Send the input that it waits for, or advance the clock."))
-            }
-            let first = await group.next()
-            group.cancelAll()
-            return first
+        let reply = try await withTimeout(timeout, clock: clock.clientClock) { () async throws(OrchestraError) in
+            try await self.send(request, to: silo)
         }
-        guard let first else { preconditionFailure("A task group with two tasks returned no result.") }
-        return try first.get()
+        if let reply { return reply }
+        guard !Task.isCancelled else { throw OrchestraError(.unavailable, "The query was cancelled.") }
+        throw OrchestraError(
+            .deadlineExceeded, "A query of \(request.grain) timed out while the test cluster was idle.",
+            nextStep: "Send the input that it waits for, or advance the clock.")
     }
 
     /// Sends a call to the silo. Like a node, it retries with the same request id if the silo has crashed.

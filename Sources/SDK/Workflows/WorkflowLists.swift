@@ -175,12 +175,12 @@ extension OrchestraClient {
         var wanted = GrainSearch(WorkflowGrain.type, query: GetPendingApprovals.name, limit: limit)
         wanted.awaitsApproval = true
         wanted.isOldestFirst = true
-        let end = clock.now() + timeout
+        let end = clock.now + timeout
         var found = ApprovalRequestList(requests: [], next: after, isIncomplete: false)
         repeat {
             do throws(OrchestraError) {
                 let (questions, next, isIncomplete) = try await search(
-                    wanted, as: [ApprovalRequest].self, after: found.next, timeout: end - clock.now())
+                    wanted, as: [ApprovalRequest].self, after: found.next, timeout: end - clock.now)
                 found.requests += questions.flatMap(\.self).filter { groups?.contains($0.approvers) ?? true }
                 found.next = next
                 found.isIncomplete = found.isIncomplete || isIncomplete
@@ -189,7 +189,7 @@ extension OrchestraClient {
                 guard error.code == .deadlineExceeded, found.next != after else { throw error }
                 return found
             }
-        } while found.next != nil && found.requests.count < limit && clock.now() < end
+        } while found.next != nil && found.requests.count < limit && clock.now < end
             && found.requests.reduce(0, { $0 + $1.details.utf8.count }) < FoundGrains.maximumBytes / 2
         return found
     }
