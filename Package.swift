@@ -137,14 +137,16 @@ let package = Package(
                 "OrchestraAvro", "OrchestraCore", "OrchestraGrains", "OrchestraRecords",
                 crypto, deque, logging,
             ], path: "Sources/SDK/Workflows"),
-        module("Models", ["OrchestraCore", "OrchestraHTTPClient"], path: "Sources/Agents/Models"),
         module(
-            "Kernel", ["OrchestraCore", "OrchestraModels", logging, metrics, tracing], path: "Sources/Agents/Kernel"),
+            "Models", ["OrchestraCore", "OrchestraHTTPClient", "OrchestraSummarizer"], path: "Sources/Agents/Models"),
+        module(
+            "Kernel", ["OrchestraCore", "OrchestraModels", "OrchestraSummarizer", logging, metrics, tracing],
+            path: "Sources/Agents/Kernel"),
         module(
             "Agents",
             [
                 "OrchestraCore", "OrchestraGrains", "OrchestraHTTPClient", "OrchestraKernel", "OrchestraModels",
-                "OrchestraRecords", "OrchestraWorkflows", crypto, logging, subprocess, tracing,
+                "OrchestraRecords", "OrchestraSummarizer", "OrchestraWorkflows", crypto, logging, subprocess, tracing,
             ], path: "Sources/Agents", exclude: ["Kernel", "Models", "Worker"]),
         module(
             "Worker",
@@ -284,7 +286,7 @@ let package = Package(
                 "OrchestraHTTPClient", "OrchestraKafka", "OrchestraKernel", "OrchestraKnowledge",
                 "OrchestraMembershipNetwork", "OrchestraModels", "OrchestraNode", "OrchestraOperations",
                 "OrchestraSilo", "OrchestraTLS", "OrchestraTransport", "OrchestraWorker", "OrchestraWorkflows",
-                localBroker, argumentParser, lifecycle, logging, tracing, unixSignals,
+                localBroker, argumentParser, lifecycle, logging, subprocess, systemPackage, tracing, unixSignals,
             ], path: "Sources/Hosting/CLI"),
         library(
             "Orchestra",
@@ -374,7 +376,7 @@ let package = Package(
             "Models",
             [
                 "OrchestraAgents", "OrchestraCore", "OrchestraHTTPClient", "OrchestraKernel", "OrchestraModels",
-                "OrchestraTestSupport",
+                "OrchestraSummarizer", "OrchestraTestSupport",
             ], path: "Agents/Models"),
         tests(
             "Worker",

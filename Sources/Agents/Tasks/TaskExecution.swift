@@ -282,17 +282,17 @@ private final class LoggedNames: Sendable {
 }
 
 /// The reason for an agent's failure, and whether a retry may succeed.
-struct AgentFailure {
+package struct AgentFailure {
     /// The error's code, or the name of its type.
     var code: String
-    var message: String
+    package var message: String
     var isRetriable: Bool
     /// Whether a dependency, usually the model, is temporarily unavailable.
     var isOutage = false
     /// The delay that the server requested before a retry, if it requested one.
     var retryAfter: Duration?
 
-    init(_ error: any Error) {
+    package init(_ error: any Error) {
         switch (error as? KernelError)?.modelError ?? error {
         case let error as KernelError:
             code = error.code.rawValue

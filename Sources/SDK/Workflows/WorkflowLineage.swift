@@ -1,5 +1,5 @@
 import OrchestraCore
-package import OrchestraGrains
+import OrchestraGrains
 import OrchestraRecords
 
 /// The query that tells a child workflow from another workflow that has a child's id.
