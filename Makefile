@@ -48,9 +48,9 @@ build: setup  ## Build the development program, .build/debug/orchestra.
 	@[ -e .build/debug/orchestra ] || echo "Building Orchestra. The first build takes 5 to 10 minutes on two cores."
 	@scripts/swift build --product orchestra
 
-tests-built: build
+tests-built:
 	@scripts/setup --tests
-	@scripts/swift build --product orchestraPackageTests
+	@scripts/swift build --build-tests
 
 demo:  ## Run the support desk example while killing its processes (ARGS='--customers 50 --seed 7').
 	@scripts/setup --tests
@@ -83,8 +83,7 @@ certify-built: tests-built
 certify: certify-built  ## Run the examples, fuzzers, simulations, third-party clients, system tests and chaos tests.
 	@scripts/certify
 
-certify-long: tests-built release  ## Run the soak tests, the crash tests and more seeds with the release build.
-	@scripts/setup --certify
+certify-long: certify-built release  ## Run the soak tests, the crash tests and more seeds with the release build.
 	@for product in chaos-orchestra membership-sim ownership-sim peer-fuzz; do scripts/release $$product; done
 	@scripts/certify --long
 
@@ -121,19 +120,19 @@ test-llm:  ## Test agents against a small real model.
 	@scripts/setup --certify
 	@$(python) -m pip install --quiet --disable-pip-version-check --no-deps -r Tests/System/llm.txt
 	@scripts/swift build --product chaos-orchestra
-	@$(pytest) -m llm
+	@$(pytest) -m llm Tests/System/agent/test_llm.py
 
 test-postgres:  ## Test the PostgreSQL vector store (POSTGRES_URL=a server with pgvector 0.8 or later).
 	@test -n "$${POSTGRES_URL:-}" || { echo "Set POSTGRES_URL to a PostgreSQL server with pgvector 0.8 or later, such as postgresql://user@localhost/postgres." >&2; exit 1; }
 	@scripts/setup --certify
 	@scripts/swift test --no-parallel --filter VectorStoreTests
-	@$(pytest) -m postgres
+	@$(pytest) -m postgres Tests/System/agent/test_knowledge.py
 
 test-s3:  ## Test blobs against a real S3 server (WEED=the path of SeaweedFS's weed program).
 	@command -v "$(or $(WEED),weed)" >/dev/null || { echo "Install SeaweedFS, and set WEED to its weed program." >&2; exit 1; }
 	@scripts/setup --certify
 	@scripts/swift build --product chaos-orchestra
-	@WEED="$(or $(WEED),weed)" $(pytest) -m s3
+	@WEED="$(or $(WEED),weed)" $(pytest) -m s3 Tests/System/runtime/test_blobs.py
 
 test-websocket:  ## Run the Autobahn WebSocket suite (WSTEST=the path of its wstest program).
 	@command -v "$(or $(WSTEST),wstest)" >/dev/null || { echo "Install autobahntestsuite with Python 2.7, and set WSTEST to its wstest program." >&2; exit 1; }
