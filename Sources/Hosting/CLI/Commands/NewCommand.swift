@@ -185,9 +185,9 @@ struct ApplicationTemplate {
     /// The options are those of Orchestra's `scripts/swift`. A test checks that the two agree.
     private var makefile: String {
         """
-        # These options compile each module in one piece, without debug information or an index, which shortens the
-        # first build. SwiftPM rebuilds everything when an option changes, so use these targets consistently.
-        options := -debug-info-format none --disable-index-store
+        # These options compile each module in one piece, without debug information, which shortens the first
+        # build. SwiftPM rebuilds everything when an option changes, so use these targets consistently.
+        options := -debug-info-format none -Xswiftc -index-ignore-system-modules
         options += -Xswiftc -whole-module-optimization -Xswiftc -no-emit-module-separately-wmo
         options += -Xswiftc -num-threads -Xswiftc 2
         ifeq ($(shell uname -s),Linux)
