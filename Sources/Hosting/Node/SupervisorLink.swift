@@ -70,8 +70,9 @@ package final class SupervisorLink: Sendable {
     /// - Parameter grace: How long this process may take to shut down gracefully after the supervisor has exited.
     /// - Returns: `nil` if standard input is not a socket.
     package static func takingStandardInput(grace: Duration = .seconds(5)) -> SupervisorLink? {
-        var information = stat()
-        guard fstat(STDIN_FILENO, &information) == 0, information.st_mode & S_IFMT == S_IFSOCK else { return nil }
+        var socketType: Int32 = 0
+        var size = socklen_t(MemoryLayout<Int32>.size)
+        guard getsockopt(STDIN_FILENO, SOL_SOCKET, SO_TYPE, &socketType, &size) == 0 else { return nil }
         let file = fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1)
         guard file >= 0 else { return nil }
         let nullDevice = open("/dev/null", O_RDONLY)

@@ -192,7 +192,7 @@ import Testing
     }
 
     @Test func errorNamesUnusableTLSFile() async throws {
-        try await withTemporaryDirectory { folder in
+        try withTemporaryDirectory { folder in
             var files = try TLSFiles(Certificates.cluster(in: folder))
             files.key = "/no/such/file.pem"
             #expect { try TestNode("a", tls: files) } throws: { "\($0)".contains("/no/such/file.pem") }

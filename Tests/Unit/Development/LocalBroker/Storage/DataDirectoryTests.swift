@@ -26,7 +26,7 @@ struct DataDirectoryTests {
 
     @Test("names and metadata keep their NUL characters")
     func storesNULCharacters() throws {
-        let directory = TemporaryDirectory()
+        let directory = try TemporaryDirectory()
         let database = try BrokerDatabase.open(directory: directory.path, syncsToDisk: false)
         let partition = TopicPartition(topic: "t", partition: 0)
         let texts = ["", "a", "a\0b"]

@@ -61,7 +61,7 @@ import Testing
             let lines = text.split(separator: "\n").filter { $0.contains("-Xswiftc") || $0.contains("-debug-info") }
             return Set(lines.flatMap { $0.matches(of: /[ (](-[-\w=]+)/).map(\.output.1) }).subtracting(["-s"])
         }
-        let script = try String(contentsOf: Self.root.appending(path: "scripts/swift"), encoding: .utf8)
+        let script = try String(contentsOf: projectRoot.appending(path: "scripts/swift"), encoding: .utf8)
         #expect(options(in: script).contains("-whole-module-optimization"))
         #expect(options(in: try file("Makefile", .clone("/orchestra"))) == options(in: script))
     }
