@@ -256,7 +256,7 @@ let package = Package(
         .target(name: "OrchestraWebUI", path: "Sources/Gateway/WebUI", exclude: ["www"]),
 
         // The development replacements for a language model, Kafka and its schema registry.
-        module("Summarizer", ["OrchestraCore"], path: "Sources/Development/Summarizer"),
+        module("Summarizer", ["OrchestraCore"], path: "Sources/Support/Summarizer"),
         module(
             "LocalBroker",
             ["OrchestraCore", "OrchestraSQLite", deque, grdb, lifecycle, logging, metrics, nio, nioPosix],
@@ -296,7 +296,7 @@ let package = Package(
                 "OrchestraModels", "OrchestraNode", "OrchestraOperations", "OrchestraRecords", "OrchestraSessions",
                 "OrchestraTeams", "OrchestraWorkflows",
             ]),
-        executable("OrchestraCommand", ["Orchestra", "OrchestraAgents"], path: "Sources/Hosting/Command"),
+        executable("OrchestraCommand", ["Orchestra", "OrchestraAgents"], path: "Sources/Hosting/Executable"),
 
         // Benchmarks and simulators.
         executable(
@@ -350,7 +350,7 @@ let package = Package(
                 "Orchestra", "OrchestraCore", "OrchestraGateway", "OrchestraPostgres",
                 "OrchestraTransport", argumentParser, crypto, logging,
             ],
-            path: "Tests/Chaos/Grains"),
+            path: "Tests/Application"),
 
         // Unit tests.
         tests("Grains", ["OrchestraTestSupport", "OrchestraTesting"], path: "SDK/Grains"),
