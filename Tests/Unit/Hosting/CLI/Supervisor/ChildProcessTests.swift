@@ -36,6 +36,12 @@ import Testing
         return (try #require(reports.exit.withLock { $0 }), log.lastLines(20), reports.messages.withLock { $0 })
     }
 
+    @Test func startsDespiteVariableWhoseNameBeginsWithDigit() async throws {
+        setenv("2FA_TEST", "value", 1)
+        defer { unsetenv("2FA_TEST") }
+        #expect(try await run("exit 0").exit == .code(0))
+    }
+
     @Test func logsOutputWithoutTrailingNewline() async throws {
         let result = try await run("echo one; echo two >&2; printf three")
         #expect(result.exit == .code(0))

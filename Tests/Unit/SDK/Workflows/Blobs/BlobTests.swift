@@ -11,6 +11,17 @@ import Testing
     static let large = String(repeating: "0123456789", count: 120_000)
     static let echo = Activity("echo") { (text: String, _) in text }
 
+    /// A record with such a key could never be written or deleted, and would fail every backup.
+    @Test func doesNotReserveBlobOfInvalidTenant() async throws {
+        let cluster = try await TestCluster()
+        let record = try cluster.client.grain(BlobRecord.self, key: "~Acme~" + String(repeating: "a", count: 64))
+        let error = await #expect(throws: OrchestraError.self) {
+            try await record.send(BlobRecord.Reserve(info: BlobInfo(size: 1, mediaType: "text/plain")))
+        }
+        #expect(error?.code == .invalidArgument)
+        #expect(try await record.query(BlobRecord.Describe()).value.contents == nil)
+    }
+
     struct Relay: Workflow {
         var text: String
         var isChild = false
