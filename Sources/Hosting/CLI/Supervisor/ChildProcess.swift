@@ -93,11 +93,21 @@ final class ChildProcess: Sendable {
         var options = PlatformOptions()
         options.processGroupID = 0
         let programName = executable == Platform.ownExecutable ? CommandLine.arguments.first ?? "orchestra" : executable
-        let variables = environment.map { (Environment.Key(stringLiteral: $0.key), $0.value) }
         return Subprocess.Configuration(
             executable: .path(FilePath(executable)),
             arguments: Arguments(executablePathOverride: programName, remainingValues: arguments),
-            environment: .custom(Dictionary(uniqueKeysWithValues: variables)), platformOptions: options)
+            environment: .inherit.updating(changes(toReach: environment)), platformOptions: options)
+    }
+
+    /// Returns the differences from this process's environment. `Subprocess` rejects a name that begins with a digit,
+    /// unless the variable is inherited.
+    private static func changes(toReach environment: [String: String]) -> [Environment.Key: String?] {
+        let inherited = ProcessInfo.processInfo.environment
+        var changes: [Environment.Key: String?] = [:]
+        for name in Set(inherited.keys).union(environment.keys) where inherited[name] != environment[name] {
+            changes.updateValue(environment[name], forKey: Environment.Key(stringLiteral: name))
+        }
+        return changes
     }
 
     /// Copies a child's output to its log. It returns when the child exits, even if a grandchild still has the pipe.
