@@ -74,6 +74,11 @@ package struct BlobRecord: Grain, Codable {
                 let tenant = Tenant(owning: turn.key)
                 let version = String(turn.now.millisecondsSinceEpoch, radix: 36)
                 let key = "\(tenant == .none ? "_" : tenant.name)/\(turn.key.suffix(64))-\(version)"
+                guard ObjectKey.namesBlob(key) else {
+                    throw OrchestraError(
+                        .invalidArgument, "\"\(tenant.name)\" is not a valid tenant name, so it cannot store blobs.",
+                        nextStep: "Use 1 to 40 of the characters a-z 0-9 -.")
+                }
                 blob.contents = Contents(info: info, objectKey: key)
                 try BlobUsage.add(max(info.size, BlobUsage.minimumSize), &turn)
             }
