@@ -8,7 +8,7 @@
 // --from INDEX --count 1` reproduces it.
 //
 // The fuzzer uses internal declarations, so it requires a debug build. To enable the address sanitizer, run
-// `swift build --sanitize=address --product broker-fuzz`.
+// `make fuzz`.
 
 #if !canImport(Glibc)
     print("broker-fuzz: This fuzzer runs only on Linux.")

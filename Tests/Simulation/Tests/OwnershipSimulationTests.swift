@@ -5,7 +5,7 @@ import Testing
 /// docs/internals/ownership.md.
 ///
 /// - `OWNERSHIP_SEEDS=n` runs `n` seeds instead of the default number, starting at `OWNERSHIP_FIRST`.
-/// - `OWNERSHIP_SEED=n` runs only seed `n` and prints its trace, like `swift run ownership-sim n`.
+/// - `OWNERSHIP_SEED=n` runs only seed `n` and prints its trace, like `make ownership SEED=n`.
 @Suite struct OwnershipSimulationTests {
     /// The number of seeds that a debug build runs in about 30 seconds. `make certify-long` runs 2,000 with a release
     /// build of `ownership-sim`.
@@ -54,7 +54,7 @@ import Testing
             report.violations.isEmpty,
             """
             Seed \(report.seed) at commit \(SimulationEnvironment.commit): \(violations)
-            Replay it with: swift run ownership-sim \(report.seed)
+            Replay it with: make ownership SEED=\(report.seed)
             """)
     }
 }

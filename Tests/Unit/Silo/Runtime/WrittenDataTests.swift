@@ -14,7 +14,7 @@ import Testing
 /// Replays recorded data, so that a change to a stored format cannot go unnoticed.
 ///
 /// `Tests/Unit/Silo/Runtime/WrittenData/<version>.tar.gz` is a packed data folder of the local broker. To record another one,
-/// run `WRITE_DATA=<folder> swift test --filter WrittenDataTests.write` and pack the folder's contents.
+/// run `WRITE_DATA=<folder> scripts/swift test --filter WrittenDataTests.write` and pack the folder's contents.
 @Suite(.serialized, .timeLimit(.minutes(5))) struct WrittenDataTests {
     /// The time at which the data was written, according to the silo's clock.
     private static let writtenAt = Timestamp(millisecondsSinceEpoch: 1_797_500_000_000)
