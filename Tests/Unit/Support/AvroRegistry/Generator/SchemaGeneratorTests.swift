@@ -22,7 +22,8 @@ import Testing
 
     @Test func committedRecordsAreCurrent() throws {
         let folder = projectRoot.path
-        let differences = try SchemaGenerator.check(schemas: folder + "/Schemas", output: folder + "/Sources/Records")
+        let differences = try SchemaGenerator.check(
+            schemas: folder + "/Schemas", output: folder + "/Sources/Support/Records")
         #expect(differences == [], "Run `orchestra schemas generate`.")
     }
 
