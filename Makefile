@@ -44,8 +44,10 @@ clean:  ## Remove the build products. The cluster's data is kept.
 setup:  ## Install the missing build dependencies.
 	@scripts/setup
 
-build: setup  ## Build the development program, .build/debug/orchestra.
+# The first time, SwiftPM fetches the packages while apt installs the libraries.
+build:  ## Build the development program, .build/debug/orchestra.
 	@[ -e .build/debug/orchestra ] || echo "Building Orchestra. The first build takes 5 to 10 minutes on two cores."
+	@if [ ! -d .build/checkouts ]; then swift package resolve >/dev/null 2>&1 & fi; scripts/setup; wait
 	@scripts/swift build --product orchestra
 
 tests-built:

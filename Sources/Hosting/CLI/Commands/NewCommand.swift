@@ -187,9 +187,9 @@ struct ApplicationTemplate {
         """
         # These options compile each module in one piece, without debug information, which shortens the first
         # build. SwiftPM rebuilds everything when an option changes, so use these targets consistently.
-        options := -debug-info-format none -Xswiftc -index-ignore-system-modules
-        options += -Xswiftc -whole-module-optimization -Xswiftc -no-emit-module-separately-wmo
-        options += -Xswiftc -num-threads -Xswiftc 2
+        options := -debug-info-format none -Xswiftc -index-ignore-system-modules -Xcxx -index-ignore-system-symbols
+        options += -Xswiftc -whole-module-optimization -Xswiftc -disable-batch-mode
+        options += -Xswiftc -no-emit-module-separately-wmo -Xswiftc -num-threads -Xswiftc 2
         ifeq ($(shell uname -s),Linux)
         options += -Xswiftc -use-ld=lld
         endif
