@@ -75,7 +75,7 @@ import Testing
         let error = await #expect(throws: OrchestraError.self) { _ = try await article.result() }
         #expect(error?.message.contains("No approver answered in time.") == true, "\(error as Any)")
         #expect(cluster.now.duration(since: start.0) >= .hours(2))
-        #expect(ContinuousClock.now - start.1 < .seconds(60))
+        #expect(ContinuousClock.now - start.1 < .seconds(5))
     }
 
     @Test func secondDecisionConflictsWithFirst() async throws {

@@ -113,7 +113,7 @@ import Testing
                     try await start(2_000, cluster, partitions: 16)
                     try await expectCompleted(silo, 0..<2_000)
                     let duration = ContinuousClock.now - begin
-                    #expect(duration < .seconds(180), "2,000 workflows took \(duration)")
+                    #expect(duration < .seconds(60), "2,000 workflows took \(duration)")
                     #expect(
                         try await cluster.count(Topics.agentTasks, partitions: 16) == 2_000, "one task per workflow")
                     group.cancelAll()

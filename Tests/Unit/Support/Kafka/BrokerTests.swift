@@ -246,8 +246,7 @@ struct BrokerTests {
                 _ = try await sent
             }
             latencies.sort()
-            // The limit is generous because the machine may be busy. A fetch that is not woken waits for 200 ms.
-            #expect(latencies[50] < .milliseconds(80), "median \(latencies[50])")
+            #expect(latencies[50] < .milliseconds(25), "median \(latencies[50])")
             await consumer.close()
             await producer.close(timeout: .seconds(5))
         }

@@ -58,7 +58,7 @@ struct RecordStreamTests {
         }
         latencies.sort()
         // The limit is generous because the machine may be busy. A lost wake-up or polling would cost at least 100 ms.
-        #expect(latencies[50] < .milliseconds(80), "median \(latencies[50])")
+        #expect(latencies[50] < .milliseconds(30), "median \(latencies[50])")
         await consumer.close()
         await producer.close(timeout: .seconds(5))
     }
@@ -170,7 +170,7 @@ struct RecordStreamTests {
         let stream = try await consumer.open([partition: .beginning])
         let start = ContinuousClock.now
         #expect(try await stream.records(3000, batch: 100).map(\.offset) == Array(0..<3000))
-        #expect(.now - start < .seconds(7))
+        #expect(.now - start < .seconds(4))
         await consumer.close()
     }
 }
