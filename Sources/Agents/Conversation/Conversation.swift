@@ -1,4 +1,4 @@
-package import OrchestraCore
+import OrchestraCore
 package import OrchestraGrains
 import OrchestraKernel
 public import OrchestraModels

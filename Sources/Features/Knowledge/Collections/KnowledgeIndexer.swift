@@ -81,7 +81,7 @@ struct KnowledgeIndexer {
         case .clean(let removal): return Outcome(report: try await clean(removal?.open(collection.cluster)))
         case .prepareCopy:
             var target = try await info()
-            var worker = try await describeWorker()
+            let worker = try await describeWorker()
             target.model = worker.model
             target.dimensions = worker.dimensions
             target.usesSecondIndex.toggle()
