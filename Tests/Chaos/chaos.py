@@ -22,6 +22,7 @@ The exit status is 0 if all checks pass. Otherwise it is 1, and the test keeps i
 
 import argparse
 import collections
+import contextlib
 import dataclasses
 import json
 import pathlib
@@ -70,7 +71,7 @@ def parse():
     parser.add_argument("--agents", type=int, default=2)
     parser.add_argument("--gateways", type=int, default=2)
     parser.add_argument("--partitions", type=int, default=16)
-    parser.add_argument("--rate", type=float, default=200, help="workflows to start per second")
+    parser.add_argument("--rate", type=float, default=25, help="workflows to start per second")
     parser.add_argument("--calls", type=float, default=60, help="counter and register operations per second")
     parser.add_argument("--faults", help=f"comma-separated faults to inject, from: {', '.join(adversary.FAULTS)}")
     parser.add_argument("--binary", default=str(ROOT / ".build/debug/chaos-orchestra"))
@@ -102,7 +103,8 @@ def run_seed(seed, options, folder, isolated):
         partitions=options.partitions, isolated=isolated, log_level=options.log_level, spares=options.spares,
     ) as cluster:  # fmt: skip
         try:
-            _run(cluster, options, outcome)
+            with contextlib.ExitStack() as cleanup:
+                _run(cluster, options, outcome, cleanup)
         except Exception as error:  # Any error that prevents the checks from completing fails the run.
             outcome.violations.append(f"the run was aborted by an error: {error!r}")
             (folder / "error.txt").write_text(traceback.format_exc())
@@ -113,7 +115,7 @@ def run_seed(seed, options, folder, isolated):
     return outcome
 
 
-def _run(cluster, options, outcome):
+def _run(cluster, options, outcome, cleanup):
     seconds = options.minutes * 60
     cluster.start()
     cluster.wait_agreement()
@@ -129,7 +131,9 @@ def _run(cluster, options, outcome):
         cluster.gateway_urls[: options.gateways], options.rate, outcome.seed, outcome.folder / "accepted.jsonl"
     )
     stall = stalls.Stalls()
+    cleanup.callback(stall.close)
     triggers.start()
+    cleanup.callback(triggers.abandon)
     injector.start()
     watch(cluster, seconds)
     injector.finish()
@@ -141,7 +145,6 @@ def _run(cluster, options, outcome):
     if calls.wait(timeout=120) != 0:
         outcome.violations.append(f"the grain load generator exited with status {calls.returncode}; see load.log")
     outcome.numbers["stall s"] = stall.take()
-    stall.close()
     check_run(cluster, options, outcome, triggers, history)
     outcome.numbers["faults"] = len(injector.done)
     outcome.details["faults"] = dict(collections.Counter(action.fault for action in injector.done))

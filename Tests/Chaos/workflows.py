@@ -75,6 +75,7 @@ class WorkflowLoad:
         self.delays = []
         self.accept_times = []
         self._stop = threading.Event()
+        self._is_abandoned = False
         self._thread = threading.Thread(target=lambda: asyncio.run(self._run()), name="workflows", daemon=True)
 
     def start(self):
@@ -86,6 +87,11 @@ class WorkflowLoad:
         self._thread.join(limit)
         if self._thread.is_alive():
             raise RuntimeError("Timed out waiting for the start requests in flight.")
+
+    def abandon(self):
+        """Stops starting workflows and retrying requests, so that none reaches a later cluster at the same address."""
+        self._is_abandoned = True
+        self.finish()
 
     async def _run(self):
         self.gateways = [HTTP(url) for url in self.urls]
@@ -132,7 +138,7 @@ class WorkflowLoad:
             if isinstance(status, int) and 400 <= status < 500 and status not in (408, 429):
                 self.violations.append(f"trigger {key} was rejected with {status}: {response}")
                 return
-            if time.monotonic() - begin > self.retry_timeout:
+            if self._is_abandoned or time.monotonic() - begin > self.retry_timeout:
                 if may_exist:
                     self.unknown.add(key)
                 self.counts["never accepted"] += 1
