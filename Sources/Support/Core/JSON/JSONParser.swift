@@ -168,7 +168,8 @@ package struct JSONParser {
         position += 1
         var unescaped: [UInt8] = []
         var run = position
-        while position < bytes.count {
+        while let special = indexOfSpecialCharacter() {
+            position = special
             switch bytes[position] {
             case UInt8(ascii: "\""):
                 let rest = bytes[run..<position]
@@ -185,14 +186,30 @@ package struct JSONParser {
                 unescaped += bytes[run..<position]
                 try escape(into: &unescaped)
                 run = position
-            case 0..<0x20:
-                throw fail("a control character in a string must be written as an escape such as \\u0000 or \\n")
             default:
-                position += 1
+                throw fail("a control character in a string must be written as an escape such as \\u0000 or \\n")
             }
         }
         position = start
         throw fail("the string that begins here does not end")
+    }
+
+    /// Returns the index of the next quotation mark, backslash or control character, or `nil` if there is none.
+    private func indexOfSpecialCharacter() -> Int? {
+        // A string can have 100 MB, and generic algorithms are much slower in the unoptimized development build.
+        let quotationMark = UInt8(ascii: "\"")
+        let backslash = UInt8(ascii: "\\")
+        return bytes.withUnsafeBufferPointer { buffer in
+            guard let base = buffer.baseAddress else { return nil }
+            let end = buffer.count
+            var index = position
+            while index < end {
+                let byte = base[index]
+                if byte == quotationMark || byte == backslash || byte < 0x20 { return index }
+                index += 1
+            }
+            return nil
+        }
     }
 
     private mutating func escape(into text: inout [UInt8]) throws(JSONParseError) {
