@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import itertools
 import os
 import random
 import shutil
@@ -210,13 +211,11 @@ class TestDeletion(ChannelCase):
 class TestBackup:
     accounts = [f"a{number}" for number in range(40)]
 
-    def transfer_until(self, stop, cluster):
+    def transfer_until(self, stop, cluster, payers):
         while not stop.is_set():
-            route = random.choices(self.accounts, k=20)
+            transfer = {"amount": random.randint(1, 10**6), "route": random.choices(self.accounts, k=19)}
             with contextlib.suppress(OSError):
-                cluster.post(
-                    f"/v1/grains/account/{route[0]}/Transfer", {"amount": random.randint(1, 10**6), "route": route[1:]}
-                )
+                cluster.post(f"/v1/grains/account/{next(payers)}/Transfer", transfer)
                 start(cluster, f"fan-{time.monotonic_ns()}", "FanOut", count=3)
 
     def balances(self, cluster):
@@ -257,10 +256,12 @@ class TestBackup:
         producer.flush()
         eventually("the junk is a dead letter", lambda: old.get("/v1/dead-letters"))
         stop, files = threading.Event(), [tmp_path / f"{number}.backup" for number in range(2)]
+        # The accounts pay in turn, so that few transfers change every balance.
+        payers = itertools.cycle(self.accounts)
         with concurrent.futures.ThreadPoolExecutor(4) as pool:
-            senders = [pool.submit(self.transfer_until, stop, old) for _ in range(4)]
+            senders = [pool.submit(self.transfer_until, stop, old, payers) for _ in range(4)]
             try:
-                eventually("transfers are under way", lambda: all(self.balances(old)))
+                eventually("transfers are under way", lambda: all(self.balances(old)), 120)
                 assert "1 blobs from 16 partitions" in old.command("backup", str(files[0]))
                 old.kill("silo-2")
                 old.command("backup", str(files[1]))
