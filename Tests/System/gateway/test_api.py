@@ -8,15 +8,14 @@ import sys
 import pytest
 from running import ROOT
 
-# The number of random requests per operation, in addition to the requests that test parameter boundaries.
-EXAMPLES = os.environ.get("EXAMPLES", "30")
 # Different seeds find different bugs. A run with SEED=7 EXAMPLES=300 takes ten minutes.
 SEED = os.environ.get("SEED", "1")
 
 pytestmark = [pytest.mark.slow, pytest.mark.cluster(shared=False)]
 
 
-def check(cluster, *arguments):
+def check(cluster, examples, *arguments):
+    """Sends requests that test parameter boundaries, and `examples` random requests for each operation."""
     tool = pathlib.Path(sys.executable).with_name("schemathesis")
     settings = ROOT / "Tests/System/schemathesis.toml"
     run = subprocess.run(
@@ -24,7 +23,7 @@ def check(cluster, *arguments):
         + ["--checks", "all", "--phases", "coverage,fuzzing"]
         + [
             "--max-examples",
-            EXAMPLES,
+            os.environ.get("EXAMPLES", str(examples)),
             "--seed",
             SEED,
             "--continue-on-failure",
@@ -44,10 +43,11 @@ def check(cluster, *arguments):
 
 @pytest.mark.long
 def test_open_gateway_conforms_to_openapi(cluster):
-    check(cluster)
+    check(cluster, 30)
 
 
 @pytest.mark.cluster(settings={"gateway.auth.mode": "required"})
-def test_authenticated_gateway_conforms_to_openapi(cluster):
+@pytest.mark.parametrize("examples", [5, pytest.param(30, marks=pytest.mark.long)])
+def test_authenticated_gateway_conforms_to_openapi(cluster, examples):
     key = cluster.create_key("tester", "all")["key"]
-    check(cluster, "--header", f"Authorization: Bearer {key}")
+    check(cluster, examples, "--header", f"Authorization: Bearer {key}")
