@@ -74,7 +74,7 @@ run:  ## Build one product for release and run it (PRODUCT=placement-sim ARGS='â
 ##@ Slow checks
 
 # This includes the examples, a package that `orchestra new` generates, and the librdkafka of release builds.
-certify-built: tests-built  ## Build and install everything that the slow checks need.
+certify-built:  ## Build and install everything that the slow checks need.
 	@scripts/setup --certify
 	@scripts/build-librdkafka .build/librdkafka
 	@scripts/swift build --build-tests --explicit-target-dependency-import-check error
