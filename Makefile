@@ -116,7 +116,6 @@ ownership: setup  ## Simulate silos and Kafka in virtual time (SEED=n traces one
 ##@ Tests against other systems
 
 test-deploy:  ## Run deploy/ under Docker Compose and against a Kubernetes API server (KUBE_APISERVER=its path).
-	@scripts/setup --release
 	@python3 Tests/Deploy/run.py
 
 test-llm:  ## Test agents against a small real model.
