@@ -65,7 +65,9 @@ def compile_program(path, *libraries):
     binary = BUILD / source.stem
     BUILD.mkdir(parents=True, exist_ok=True)
     if not binary.exists() or binary.stat().st_mtime < source.stat().st_mtime:
-        subprocess.run([*compiler, "-O2", "-o", binary, source, *libraries], check=True)
+        # A baseline must use the same librdkafka as the release build that it is compared with.
+        search_path = f"-Wl,-rpath,{ROOT / '.build/librdkafka'}"
+        subprocess.run([*compiler, "-O2", "-o", binary, source, search_path, *libraries], check=True)
     return binary
 
 
