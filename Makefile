@@ -93,11 +93,12 @@ conformance: build  ## Test the local broker and schema registry with third-part
 	@scripts/setup --certify
 	@Tests/Conformance/run
 	@$(python) Tests/Conformance/prove_registry.py
-	@$(python) Tests/Conformance/soak.py
+	@$(python) Tests/Conformance/soak.py --limit 900
 
 chaos:  ## Inject faults into a cluster and verify that no work is lost (SEED=n MINUTES=m).
 	@scripts/setup --certify
 	@scripts/swift build --product chaos-orchestra
+	@scripts/build-librdkafka .build/librdkafka
 	@Tests/Chaos/run $(if $(SEED),--seeds $(SEED)) $(if $(MINUTES),--minutes $(MINUTES))
 
 fuzz: setup  ## Send mutated frames to the broker and to nodes under AddressSanitizer (CASES=n).

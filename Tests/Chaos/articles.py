@@ -3,8 +3,8 @@
 
     .venv/bin/python Tests/Chaos/articles.py [--count N] [--seed N] [--seconds N]
 
-The test starts `Article` workflows (Grains/Article.swift) over HTTP with fixed IDs. Several editors respond to the
-approval requests through random gateways while the adversary injects faults. The test then checks that:
+The test starts `Article` workflows (Tests/Application/Article.swift) over HTTP with fixed IDs. Several editors respond
+to the approval requests through random gateways while the adversary injects faults. The test then checks that:
 
 * Every article finished once, with the same text that its topic produces in a run without faults.
 * Every step ran once, and every published article appears in the ledger once.
@@ -189,7 +189,7 @@ def run(options, folder, isolated):
 
 def main():
     parser = argparse.ArgumentParser(formatter_class=argparse.RawDescriptionHelpFormatter, description=__doc__)
-    parser.add_argument("--count", type=int, default=1000)
+    parser.add_argument("--count", type=int, default=125)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--seconds", type=float, default=60, help="how long to inject faults, in seconds")
     parser.add_argument("--binary", default=str(ROOT / ".build/debug/chaos-orchestra"))

@@ -377,7 +377,8 @@ def main():
         print_skipped_faults(outcomes)
     bad = [outcome for outcome in outcomes if outcome.violations]
     for outcome in bad:
-        print(f"replay: Tests/Chaos/run --seeds {outcome.seed} --minutes {options.minutes} --silos {options.silos}")
+        size = f"--minutes {options.minutes} --silos {options.silos} --rate {options.rate:g}"
+        print(f"replay: Tests/Chaos/run --seeds {outcome.seed} {size} --binary {options.binary}")
     print(f"chaos: {len(outcomes) - len(bad)} passed, {len(bad)} failed")
     return 1 if bad else 0
 

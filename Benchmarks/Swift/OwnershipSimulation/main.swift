@@ -4,7 +4,7 @@ import OrchestraOwnershipSimulation
 // Runs a range of seeds of the ownership simulation, or prints the trace of one seed. The exit status is 0 if there are
 // no violations, 1 if there are violations, and 2 if no seed was given.
 //
-//     make ownership SEEDS='1 10000'
+//     make run PRODUCT=ownership-sim ARGS='1 10000'
 //     make ownership SEED=17
 let arguments = CommandLine.arguments.dropFirst().compactMap { UInt64($0) }
 guard let first = arguments.first else {
