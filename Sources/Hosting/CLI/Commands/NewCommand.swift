@@ -10,7 +10,7 @@ struct NewCommand: ParsableCommand {
         abstract: "Create a Swift package with a sample workflow, agent and tests.",
         discussion: """
               \(commandName) new Shop
-              cd Shop && swift test
+              cd Shop && make test
             """)
 
     @Argument(help: ArgumentHelp("The name of the application and of its new directory.", valueName: "name"))
