@@ -147,7 +147,9 @@ def timeout_of(item):
 def pytest_ignore_collect(collection_path, config):
     # The smoke tests must run without the packages that the other folders import.
     if config.getoption("markexpr") == "smoke" and collection_path.parent == FOLDER and collection_path.is_dir():
-        return collection_path.name != "cluster" or None
+        if collection_path.name != "cluster":
+            return True
+    # This result leaves the decision to pytest.
     return None
 
 

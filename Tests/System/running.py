@@ -160,8 +160,8 @@ class Cluster:
     Attributes:
         folder: The data directory.
         cwd: The working directory of `up`.
-        places: The addresses that `up` has printed.
-        gateway: The URL of the first gateway.
+        places: The addresses that `up` has printed, or `None` before `start`.
+        gateway: The URL of the first gateway, or `None` before `start`.
     """
 
     def __init__(
@@ -193,6 +193,8 @@ class Cluster:
         if model:
             self.environment |= {"OPENAI_BASE_URL": model_url(model), "OPENAI_API_KEY": "none"}
         self.environment |= environment or {}
+        self.places = None
+        self.gateway = None
         self.process = None
         self.launched = []
 

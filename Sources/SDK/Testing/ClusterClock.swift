@@ -53,7 +53,8 @@ final class ClusterClock: Sendable {
     /// The clock skips a delay up to this length even while a test streams an agent's output, so that default retries
     /// happen.
     private static let longestJumpWhileListening = Duration.seconds(2)
-    /// The most real time that counts toward a timeout at once. If a step takes longer, the machine has stalled.
+    /// The interval at which `waitForTimeout` checks for a standstill. Each check counts as this much time, however
+    /// long it took, so a stalled machine cannot cause a timeout.
     private static let timeoutStep = Duration.milliseconds(50)
 
     /// The executor on which the silo must run.

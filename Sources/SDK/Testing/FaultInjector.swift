@@ -18,7 +18,7 @@ final class FaultInjector: Sendable {
         var target: (boundary: Boundary, number: Int)?
         var crash: String?
         var recordedTools: Recording<EvaluationCase.Call>?
-        var isCounting = false
+        var isExploringCrashes = false
         var abortsLeft = 0
     }
 
@@ -29,12 +29,12 @@ final class FaultInjector: Sendable {
     /// A description of the crash, once it has happened.
     var crash: String? { state.withLock { $0.crash } }
 
-    /// Starts to count boundaries, and crashes at the given one.
+    /// Resets the counts of boundaries, and plans a crash at the given one.
     func plan(crashAt target: (boundary: Boundary, number: Int)?) {
         state.withLock {
             $0.counts = [:]
             $0.target = target
-            $0.isCounting = true
+            $0.isExploringCrashes = true
         }
     }
 
@@ -75,7 +75,7 @@ final class FaultInjector: Sendable {
 
     /// Runs a task. If its worker crashes, the task runs again, as it would on another worker.
     func run(_ task: AgentTask, _ original: TaskExecution) async throws -> AgentResult {
-        guard state.withLock({ $0.isCounting || $0.recordedTools != nil }) else {
+        guard state.withLock({ $0.isExploringCrashes || $0.recordedTools != nil }) else {
             return try await original.run(task).0
         }
         let crashed = AsyncStream.makeStream(of: Void.self)

@@ -50,7 +50,7 @@ extension TestCluster {
         first.world.faultInjector.plan(crashAt: nil)
         var report = CrashReport(expected: try await scenario(first))
         let counts = first.world.faultInjector.counts
-        await first.world.end()
+        await first.world.stopAndWait()
         for boundary in FaultInjector.Boundary.allCases {
             for number in stride(from: 1, through: counts[boundary] ?? 0, by: 1) {
                 let cluster = try await makeCluster()
@@ -60,7 +60,7 @@ extension TestCluster {
                 try Task.checkCancellation()
                 // The silo may have combined commits differently, so that this run had fewer of them.
                 let crash = cluster.world.faultInjector.crash
-                await cluster.world.end()
+                await cluster.world.stopAndWait()
                 report.crashCount += crash == nil ? 0 : 1
                 if (try? outcome.get()) != report.expected {
                     report.failures.append(.init(crash: crash ?? "No process crashes.", outcome: outcome))

@@ -149,7 +149,7 @@ public final class TestCluster: Sendable {
         grains: [any Grain.Type] = [], workflows: [any Workflow.Type] = [], agents: [Agent] = [],
         activities: [any AnyActivity] = []
     ) async throws {
-        await world.end()
+        await world.stopAndWait()
         try await world.start(grains: grains, workflows: workflows, agents: agents + activities.map(Agent.init))
     }
 

@@ -140,7 +140,7 @@ final class TestWorld: GrainCallHandler {
         return (serving, tasks)
     }
 
-    func end() async {
+    func stopAndWait() async {
         let (serving, tasks) = stop()
         for task in tasks { _ = await task.result }
         await serving?.value
