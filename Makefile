@@ -10,7 +10,7 @@ python := .venv/bin/python
 pytest := $(python) -m pytest
 
 .PHONY: help up test release lint format clean setup build demo docs screenshot run bench bench-retrieval bench-storage \
-	tests-built certify-built certify certify-long conformance chaos failover fuzz sim ownership \
+	librdkafka tests-built certify-built certify certify-long conformance chaos failover fuzz sim ownership \
 	test-deploy test-llm test-postgres test-s3 test-websocket
 
 help:
@@ -54,6 +54,10 @@ tests-built:
 	@scripts/setup --tests
 	@scripts/swift build --build-tests
 
+librdkafka:
+	@scripts/setup --release
+	@scripts/build-librdkafka .build/librdkafka
+
 demo:  ## Run the support desk example while killing its processes (ARGS='--customers 50 --seed 7').
 	@scripts/setup --tests
 	@scripts/swift build $(examples) --product support-desk
@@ -74,9 +78,8 @@ run:  ## Build one product for release and run it (PRODUCT=placement-sim ARGS='â
 ##@ Slow checks
 
 # This includes the examples, a package that `orchestra new` generates, and the librdkafka of release builds.
-certify-built:  ## Build and install everything that the slow checks need.
+certify-built: librdkafka  ## Build and install everything that the slow checks need.
 	@scripts/setup --certify
-	@scripts/build-librdkafka .build/librdkafka
 	@scripts/swift build --build-tests --explicit-target-dependency-import-check error
 	@scripts/swift build $(examples) --build-tests
 	@rm -rf .build/new && mkdir .build/new && cd .build/new && ../debug/orchestra new Shop >/dev/null
@@ -95,10 +98,9 @@ conformance: build  ## Test the local broker and schema registry with third-part
 	@$(python) Tests/Conformance/prove_registry.py
 	@$(python) Tests/Conformance/soak.py --limit 900
 
-chaos:  ## Inject faults into a cluster and verify that no work is lost (SEED=n MINUTES=m).
+chaos: librdkafka  ## Inject faults into a cluster and verify that no work is lost (SEED=n MINUTES=m).
 	@scripts/setup --certify
 	@scripts/swift build --product chaos-orchestra
-	@scripts/build-librdkafka .build/librdkafka
 	@Tests/Chaos/run $(if $(SEED),--seeds $(SEED)) $(if $(MINUTES),--minutes $(MINUTES))
 
 fuzz: setup  ## Send mutated frames to the broker and to nodes under AddressSanitizer (CASES=n).
