@@ -9,8 +9,9 @@ struct NewCommand: ParsableCommand {
         commandName: "new",
         abstract: "Create a Swift package with a sample workflow, agent and tests.",
         discussion: """
+            The command prints how to test and start the new package.
+
               \(commandName) new Shop
-              cd Shop && make test
             """)
 
     @Argument(help: ArgumentHelp("The name of the application and of its new directory.", valueName: "name"))
