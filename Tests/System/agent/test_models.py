@@ -16,7 +16,7 @@ from running import eventually
 
 # The delay in seconds for the prompt "quick". It is long enough that two slow cores are not the bottleneck for eight
 # workers.
-QUICK_PAUSE = 0.4
+QUICK_PAUSE = 0.8
 
 
 def late(seconds):
@@ -167,7 +167,7 @@ class TestModels(ClusterCase):
         assert again <= 1
 
 
-@pytest.mark.slow
+@pytest.mark.timing
 def test_throughput_scales_with_workers(clusters):
     def rate(workers):
         cluster = clusters.start(agents=workers, partitions=16, model=Server, settings={"agent.concurrency": 1})
@@ -191,11 +191,12 @@ def test_throughput_scales_with_workers(clusters):
             # Load is uneven across partitions, so use enough clients to keep every worker busy.
             with concurrent.futures.ThreadPoolExecutor(12 * workers) as pool:
                 list(pool.map(go_on, range(12 * workers)))
-            return sum(end - 10 < at < end for at in ended) / 10
+            measured = sorted(at for at in ended if end - 10 < at < end)
+            return (len(measured) - 1) / (measured[-1] - measured[0])
         finally:
             cluster.kill_all()
 
-    # Try up to three times, because other tests may be using the CPU during a measurement.
+    # Try up to three times, because other programs may be using the CPU during a measurement.
     for _ in range(3):
         one, eight = rate(1), rate(8)
         print(f"\n  {one:.1f} responses per second with one worker, {eight:.1f} with eight", flush=True)

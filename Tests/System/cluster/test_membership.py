@@ -116,6 +116,7 @@ def group(clusters):
     ("number", "median_limit", "worst_limit"),
     [pytest.param(signal.SIGKILL, 1, 4, id="killed"), pytest.param(signal.SIGSTOP, 3.5, 8, id="frozen")],
 )
+@pytest.mark.timing
 def test_detects_failed_member(group, number, median_limit, worst_limit):
     times = []
     for turn in range(ROUNDS):

@@ -119,6 +119,7 @@ class TestPage(PageCase):
         assert sum(sizes.values()) < 100_000, sizes
 
     @pytest.mark.cluster(silos=2, partitions=16, shared=False)
+    @pytest.mark.timing
     def test_a_killed_silo_is_seen_within_four_seconds(self):
         page = self.show("cluster")
         expect(page.get_by_text("silo-2")).not_to_have_count(0)
