@@ -12,7 +12,6 @@ import Synchronization
 /// The components of a ``TestCluster``: a silo, the workers, the in-memory log and the virtual clock.
 final class TestWorld: GrainCallHandler {
     private struct State {
-        var blobs: SiloBlobs?
         var serving: Task<Void, Never>?
         var tasks: [Task<Void, any Error>] = []
         var generation: Int64 = 0
@@ -106,6 +105,9 @@ final class TestWorld: GrainCallHandler {
             clock: clock, logger: logger)
         clock.attach(ClusterClock.Cluster(silo: silo, log: log, areWorkersIdle: { workers.isIdle && blobs.isIdle }))
         let serving = Task { [clock] in
+            // The client refers to this object, so it must be released. That must wait until the silo cannot commit,
+            // because a workflow without a client keeps values in its records that belong in blobs.
+            defer { blobs.connect(nil) }
             do {
                 try await silo.run(until: { try await Task.sleep(for: .seconds(1_000_000)) })
             } catch {
@@ -117,7 +119,6 @@ final class TestWorld: GrainCallHandler {
         state.withLock { state in
             state.serving = serving
             state.tasks = [working, deleting]
-            state.blobs = blobs
         }
         try await clock.waitUntilServing()
     }
@@ -127,8 +128,6 @@ final class TestWorld: GrainCallHandler {
     func stop() -> (serving: Task<Void, Never>?, tasks: [Task<Void, any Error>]) {
         clock.attach(nil)
         let (serving, tasks) = state.withLock { state in
-            // The client refers to this object, so it must be released.
-            state.blobs.take()?.connect(nil)
             defer {
                 state.serving = nil
                 state.tasks = []
