@@ -11,11 +11,12 @@ import tempfile
 
 
 @contextlib.contextmanager
-def local_cluster(binary, silos=1, agents=1, gateways=1, partitions=16, settings=None, folder=None):
+def local_cluster(binary, silos=1, agents=1, gateways=1, partitions=16, settings=None, folder=None, cwd=None):
     """Runs `orchestra up` in a temporary data directory, and yields the cluster description (as in cluster.json).
 
     On exit, stops the cluster and deletes the directory. `settings` holds additional environment variables.
-    `folder` names a data directory to use instead, which is not deleted.
+    `folder` names a data directory to use instead, which is not deleted. `cwd` is the working directory,
+    from which the nodes load agent files.
     """
     data = folder or tempfile.mkdtemp(prefix="orchestra-bench-")
     up = subprocess.Popen(
@@ -24,6 +25,7 @@ def local_cluster(binary, silos=1, agents=1, gateways=1, partitions=16, settings
         stdout=subprocess.PIPE,
         stderr=subprocess.DEVNULL,
         text=True,
+        cwd=cwd,
         env=os.environ | {"ORCHESTRA_SILO_PARTITIONS": str(partitions)} | (settings or {}),
     )
     try:
