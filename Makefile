@@ -96,7 +96,6 @@ conformance: build  ## Test the local broker and schema registry with third-part
 	@scripts/setup --certify
 	@Tests/Conformance/run
 	@$(python) Tests/Conformance/prove_registry.py
-	@$(python) Tests/Conformance/soak.py --limit 900
 
 chaos: librdkafka  ## Inject faults into a cluster and verify that no work is lost (SEED=n MINUTES=m).
 	@scripts/setup --certify

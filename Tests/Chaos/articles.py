@@ -189,13 +189,13 @@ def run(options, folder, isolated):
 
 def main():
     parser = argparse.ArgumentParser(formatter_class=argparse.RawDescriptionHelpFormatter, description=__doc__)
-    parser.add_argument("--count", type=int, default=125)
+    parser.add_argument("--count", type=int, default=1000)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--seconds", type=float, default=60, help="how long to inject faults, in seconds")
-    parser.add_argument("--binary", default=str(ROOT / ".build/debug/chaos-orchestra"))
+    parser.add_argument("--binary", default=str(ROOT / ".build/release/chaos-orchestra"))
     options = parser.parse_args()
     if not pathlib.Path(options.binary).exists():
-        parser.error(f"{options.binary} is missing. Run `make chaos` to build it.")
+        parser.error(f"{options.binary} is missing. Run `scripts/release chaos-orchestra` to build it.")
     isolated = isolation.enter()
     folder = pathlib.Path(tempfile.mkdtemp(prefix="orchestra-articles-"))
     violations = run(options, folder, isolated)

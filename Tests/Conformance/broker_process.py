@@ -16,9 +16,9 @@ import threading
 import time
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-DEFAULT_COMMAND = (
-    f"{ROOT}/.build/debug/orchestra broker --data-dir {{data}} --listen 127.0.0.1:{{port}} --no-registry"
-)
+BROKER_ARGUMENTS = "broker --data-dir {data} --listen 127.0.0.1:{port} --no-registry"
+DEFAULT_COMMAND = f"{ROOT}/.build/debug/orchestra {BROKER_ARGUMENTS}"
+RELEASE_COMMAND = f"{ROOT}/.build/release/orchestra {BROKER_ARGUMENTS}"
 COMPILING = threading.Lock()
 
 

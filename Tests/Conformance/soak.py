@@ -29,7 +29,7 @@ import tempfile
 import threading
 import time
 
-from broker_process import DEFAULT_COMMAND, BrokerProcess, compile_c, wait_until
+from broker_process import RELEASE_COMMAND, BrokerProcess, compile_c, wait_until
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
@@ -352,7 +352,7 @@ class Seeds:
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--broker", default=DEFAULT_COMMAND, help="broker command with {data} and {port} placeholders")
+    parser.add_argument("--broker", default=RELEASE_COMMAND, help="broker command with {data} and {port} placeholders")
     parser.add_argument("--records", type=int, default=20000, help="records per seed (default 20000)")
     parser.add_argument("--seeds", type=int, default=5, help="number of seeds (default 5)")
     parser.add_argument("--seed", type=int, help="run only this seed")
