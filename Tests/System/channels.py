@@ -331,11 +331,15 @@ class ChannelCase(ClusterCase):
         return self.cleanup.enter_context(socket.create_connection((address.hostname, address.port), 30))
 
     def await_gateways(self):
-        """Waits until every gateway accepts credentials and reaches the silos."""
+        """Waits until every gateway can start workflows, accepts credentials and reaches the silos."""
 
         def are_ready():
             with contextlib.suppress(*DISCONNECTED):
                 user = self.user("probe")
-                return all(user.send("GET", "", gateway=at)[0] == 200 for at in self.cluster.places["gateways"])
+                return all(
+                    user.send("GET", path, gateway=gateway)[0] == 200
+                    for gateway in self.cluster.places["gateways"]
+                    for path in ("/health/ready", "/v1/me")
+                )
 
         eventually("the gateways are ready", are_ready)
