@@ -9,6 +9,8 @@ import Testing
     typealias Attachment = OrchestraModels.Attachment
 
     static let large = String(repeating: "0123456789", count: 120_000)
+    /// A value that looks like a reference to a blob.
+    static let imitation = #"{"$blob":"blob_\#(String(repeating: "0", count: 64))","bytes":1}"#
     static let echo = Activity("echo") { (text: String, _) in text }
 
     /// A record with such a key could never be written or deleted, and would fail every backup.
@@ -40,14 +42,23 @@ import Testing
 
     /// The last value imitates a reference, and the one before it is small but grows when it is escaped.
     @Test(arguments: 0..<3) func passesLargeValuesTransparently(_ index: Int) async throws {
-        let imitation = #"{"$blob":"blob_\#(String(repeating: "0", count: 64))","bytes":1}"#
-        let text = [Self.large, String(repeating: "\u{1}", count: 200_000), imitation][index]
+        let text = [Self.large, String(repeating: "\u{1}", count: 200_000), Self.imitation][index]
         let cluster = try await relayCluster()
         let run = try await cluster.client.start(Relay(text: text))
         try await run.signal("go", text)
         try await cluster.restart(workflows: [Relay.self], activities: [Self.echo])
         let isSame = try await run.result() == text
         #expect(isSame && cluster.blobCount > 0)
+    }
+
+    @Test func clientWithoutAStoreRejectsAnImitatedReference() async throws {
+        let cluster = try await relayCluster()
+        let client = OrchestraClient(handler: cluster.client.handler)
+        let run = try await client.start(Relay(text: "small"))
+        let error = await #expect(throws: OrchestraError.self) { try await run.signal("go", Self.imitation) }
+        #expect(error?.code == .invalidArgument)
+        try await run.signal("go", "small")
+        #expect(try await run.result() == "small")
     }
 
     @Test func relaysLargeValuesForAProgramOutsideTheCluster() async throws {

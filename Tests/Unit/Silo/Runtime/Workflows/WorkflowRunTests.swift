@@ -282,6 +282,22 @@ import Testing
         }
     }
 
+    struct Imitator: Workflow {
+        func run(_ context: WorkflowContext) async throws -> String {
+            #"{"$blob":"blob_\#(String(repeating: "0", count: 64))","bytes":1}"#
+        }
+    }
+
+    /// A reader would load the blob in place of the output.
+    @Test func outputThatImitatesABlobReferenceIsNotRecordedWithoutAStore() async throws {
+        let desk = try WorkflowBench(workflows: [Imitator.self])
+        try desk.start(Imitator())
+        try await desk.serve { desk in
+            try await desk.work(Self.answer) { $0.status != .running }
+            #expect(try await desk.status().status == .suspended)
+        }
+    }
+
     private static func markThread(_ count: Locked<Int>) {
         let marks = Thread.current.threadDictionary
         guard marks["isKnown"] == nil else { return }
