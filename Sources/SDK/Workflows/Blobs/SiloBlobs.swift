@@ -104,7 +104,9 @@ extension WorkflowContext {
     ///
     /// - Parameter owner: The id of the workflow that reads the value. The default is this workflow.
     package func offload(_ text: String, for owner: String? = nil) throws -> String {
-        guard BlobReference.isNeeded(for: text), run.environment.blobs.hasStore else { return text }
+        guard BlobReference.isNeeded(for: text) else { return text }
+        // Without a store, the transfer of a value that imitates a reference fails and suspends the workflow.
+        guard run.environment.blobs.hasStore || BlobReference(text) != nil else { return text }
         return try run.transfer(for: owner ?? id) { blobs throws(OrchestraError) in try await blobs.offload(text) }
     }
 

@@ -81,8 +81,18 @@ package struct TenantBlobs: Sendable {
     /// Returns the text, or a ``BlobReference`` to it if it is too large for a record.
     ///
     /// A client without a store returns the text unchanged, and the limits of records then apply.
+    ///
+    /// - Throws: The errors of ``write(_:mediaType:name:salt:)``, and ``OrchestraError`` with `invalidArgument` if the
+    ///   client has no store and a reader would mistake the text for a reference.
     package func offload(_ text: String) async throws(OrchestraError) -> String {
-        guard isAvailable, BlobReference.isNeeded(for: text) else { return text }
+        guard BlobReference.isNeeded(for: text) else { return text }
+        guard isAvailable else {
+            guard BlobReference(text) != nil else { return text }
+            throw OrchestraError(
+                .invalidArgument,
+                "The value has the form of a blob reference, which a client without a blob store cannot send.",
+                nextStep: "Get the client from a node or from OrchestraClient.connect(to:).")
+        }
         let contents = Array(text.utf8)
         return try BlobReference.text(id: await write(contents, mediaType: "text/plain"), contents: contents)
     }
