@@ -97,6 +97,15 @@ import Testing
         #expect(await !time.begin())
     }
 
+    /// The clock of a killed silo in the simulation throws, although the task that runs the ticks is not cancelled.
+    @Test func waitEndsWithTheErrorOfTheClock() async {
+        var clocks = Clocks.system
+        clocks.sleep = { _ in throw CancellationError() }
+        await #expect(throws: CancellationError.self) {
+            try await AsyncNotification().wait(atMost: .hours(1), clocks)
+        }
+    }
+
     // MARK: Leases and memory limits
 
     @Test func waitingForLeaseRequestsTick() async throws {
