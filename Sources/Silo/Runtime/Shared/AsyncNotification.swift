@@ -1,4 +1,3 @@
-import OrchestraCore
 import Synchronization
 
 /// Wakes one waiting task. If no task is waiting, the notification is kept for the next one. Pending notifications are
@@ -38,9 +37,16 @@ final class AsyncNotification: Sendable {
 
     /// Waits for a notification, for at most `duration`.
     ///
-    /// - Throws: `CancellationError` if the task is cancelled.
+    /// - Throws: `CancellationError` if the task or the clock's sleep is cancelled.
     func wait(atMost duration: Duration, _ clocks: Clocks) async throws {
-        await withTimeout(duration, clock: clocks) { await self.wait() }
+        // `withTimeout` reports a failed sleep as a timeout. A loop around this wait would then spin once the
+        // simulation has stopped the clock of a killed silo.
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            group.addTask { try await clocks.sleep(duration) }
+            group.addTask { await self.wait() }
+            defer { group.cancelAll() }
+            try await group.next()
+        }
         try Task.checkCancellation()
     }
 
