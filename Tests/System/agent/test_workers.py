@@ -54,7 +54,8 @@ class Server(scripted_model.Model):
 class WorkerCase(ClusterCase):
     @pytest.fixture(autouse=True)
     def create_event_file(self, attach_cluster, tmp_path):
-        self.file = tmp_path / "events"
+        # The activity writes only to a file with this extension.
+        self.file = tmp_path / "job.events"
         self.file.touch()
         Server.released.clear()
         yield
