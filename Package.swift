@@ -185,6 +185,12 @@ let package = Package(
                 "OrchestraRecords", "OrchestraWorkflows",
             ], path: "Sources/Features/Evaluations"),
         module(
+            "Assembly",
+            [
+                "OrchestraAgents", "OrchestraCore", "OrchestraEvaluations", "OrchestraGrains", "OrchestraKnowledge",
+                "OrchestraOperations", "OrchestraSessions", "OrchestraWorkflows",
+            ], path: "Sources/Features/Assembly"),
+        module(
             "Postgres", ["OrchestraCLibPQ", "OrchestraCore", "OrchestraKnowledge"], path: "Sources/Features/Postgres"),
         module(
             "AgentFiles",
@@ -199,7 +205,8 @@ let package = Package(
         module(
             "Testing",
             [
-                "OrchestraAgents", "OrchestraAvro", "OrchestraCore", "OrchestraEvaluations", "OrchestraKafka",
+                "OrchestraAgents", "OrchestraAssembly", "OrchestraAvro", "OrchestraCore", "OrchestraEvaluations",
+                "OrchestraKafka",
                 "OrchestraGrains", "OrchestraKernel", "OrchestraKnowledge", "OrchestraModels", "OrchestraOperations",
                 "OrchestraRecords", "OrchestraSessions", "OrchestraSilo", "OrchestraTeams", "OrchestraWorkflows",
                 logging,
@@ -270,7 +277,7 @@ let package = Package(
         module(
             "Node",
             [
-                "OrchestraAgentFiles", "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry",
+                "OrchestraAgentFiles", "OrchestraAgents", "OrchestraAssembly", "OrchestraAvro", "OrchestraAvroRegistry",
                 "OrchestraBlobStores", "OrchestraCore", "OrchestraDiscord", "OrchestraEvaluations", "OrchestraGateway",
                 "OrchestraGrains", "OrchestraHTTPClient", "OrchestraKafka", "OrchestraKernel", "OrchestraKnowledge",
                 "OrchestraMembership", "OrchestraMembershipNetwork", "OrchestraModels", "OrchestraOperations",
@@ -281,7 +288,8 @@ let package = Package(
         module(
             "CLI",
             [
-                "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraBackup", "OrchestraBlobStores",
+                "OrchestraAgents", "OrchestraAssembly", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraBackup",
+                "OrchestraBlobStores",
                 "OrchestraClient", "OrchestraCore", "OrchestraEvaluations", "OrchestraGateway", "OrchestraGrains",
                 "OrchestraHTTPClient", "OrchestraKafka", "OrchestraKernel", "OrchestraKnowledge",
                 "OrchestraMembershipNetwork", "OrchestraModels", "OrchestraNode", "OrchestraOperations",
@@ -370,7 +378,10 @@ let package = Package(
             ], path: "Agents", exclude: ["Kernel", "Models", "Worker"]),
         tests(
             "Kernel",
-            ["OrchestraAgents", "OrchestraCore", "OrchestraKernel", "OrchestraModels", "OrchestraTestSupport"],
+            [
+                "OrchestraAgents", "OrchestraCore", "OrchestraKernel", "OrchestraModels", "OrchestraTestSupport",
+                "OrchestraWorkflows",
+            ],
             path: "Agents/Kernel"),
         tests(
             "Models",
@@ -432,7 +443,8 @@ let package = Package(
         tests(
             "CLI",
             [
-                "Orchestra", "OrchestraAgents", "OrchestraCLI", "OrchestraCore", "OrchestraHTTPClient", "OrchestraNode",
+                "Orchestra", "OrchestraAgents", "OrchestraAssembly", "OrchestraCLI", "OrchestraCore",
+                "OrchestraHTTPClient", "OrchestraNode",
                 "OrchestraSilo", "OrchestraTestSupport", "OrchestraTransport", "OrchestraWorkflows", argumentParser,
             ], path: "Hosting/CLI"),
         tests(

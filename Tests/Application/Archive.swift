@@ -17,6 +17,8 @@ enum Archive {
         var blob: String
         var seconds: Double?
 
+        func policy() -> ToolPolicy { .readOnly }
+
         func run(_ context: ToolContext) async throws -> String {
             // The delay lets a test kill processes while the tool is running.
             try await Task.sleep(for: .seconds(seconds ?? 0))

@@ -25,16 +25,18 @@ enum ChaosProgram {
 }
 
 struct ChaosApplication: OrchestraApplication {
-    static let grains: [any Grain.Type] =
-        [
+    static var application: Application {
+        let grains: [any Grain.Type] = [
             Counter.self, Register.self, Blob.self, Ledger.self, Fragile.self, Visits.self, Account.self,
-        ] + Channels.grains
-    static let workflows: [any Workflow.Type] =
-        [Article.self, Telling.self, Inflate.self, Tagged.self] + Workers.workflows + Channels.workflows
-    static let agents =
-        Article.agents + [Clerk.agent, Clerk.librarian, Archive.agent] + Clerk.misers + Clerk.conversationalAgents
-    static let activities: [any AnyActivity] = [Archive.repeatText, Archive.echoText] + Workers.activities
-    static let topics = Workers.topics
-    static let gatewayExtensions = [SampleExtension.self]
-    static let vectorStore = ProcessInfo.processInfo.environment["POSTGRES_URL"].map { PostgresVectorStore(url: $0) }
+        ]
+        let application = Application(
+            grains: grains + Channels.grains,
+            workflows: [Article.self, Telling.self, Inflate.self, Tagged.self] + Workers.workflows + Channels.workflows,
+            agents: Article.agents + [Clerk.agent, Clerk.librarian, Archive.agent] + Clerk.misers
+                + Clerk.conversationalAgents,
+            activities: [Archive.repeatText, Archive.echoText] + Workers.activities, topics: Workers.topics
+        ).addingGatewayExtensions([SampleExtension.self])
+        guard let url = ProcessInfo.processInfo.environment["POSTGRES_URL"] else { return application }
+        return application.usingVectorStore(PostgresVectorStore(url: url))
+    }
 }

@@ -31,11 +31,16 @@ enum Clerk {
     /// An agent that uses tools from MCP servers. Each test configures the servers.
     static let librarian = Agent(
         "librarian", instructions: "You are a librarian.",
-        tools: [.mcp("time", areIdempotent: true), .mcp("git", only: ["git_log"]), .mcp("sqlite")])
+        tools: [
+            .mcp("time", policy: .readOnly), .mcp("git", only: ["git_log"], policy: \.annotatedPolicy),
+            .mcp("sqlite", policy: \.annotatedPolicy),
+        ])
 
     struct Count: Tool {
         static let description = "Reads a counter."
         var counter: String
+
+        func policy() -> ToolPolicy { .readOnly }
 
         func run(_ context: ToolContext) async throws -> Int {
             try await context.cluster.grain(Counter.self, key: counter).query(Counter.Read()).value
@@ -47,8 +52,10 @@ enum Clerk {
         var counter: String
         var amount: Int
 
-        var effect: Effect? { .once("raise", "\(counter)/\(amount)") }
-        var approval: ToolApproval? { amount < 100 ? nil : .required(approvers: "lead", timeout: .hours(1)) }
+        func policy() -> ToolPolicy {
+            .once("raise", subject: "\(counter)/\(amount)")
+                .requiringApproval(from: "lead", timeout: .hours(1), if: amount >= 100)
+        }
 
         func run(_ context: ToolContext) async throws -> Int {
             try await context.cluster.grain(Counter.self, key: counter).send(

@@ -6,7 +6,7 @@ public import Orchestra
 /// `Benchmarks/run streams` runs it.
 @main
 struct StreamBenchmark: OrchestraApplication {
-    static let grains: [any Grain.Type] = [Tally.self]
+    static let application = Application(grains: [Tally.self])
 }
 
 /// A durable grain that counts the readings of one key. Each commit writes its state to the changelog as an Avro

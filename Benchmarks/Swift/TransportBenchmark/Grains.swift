@@ -7,9 +7,9 @@ import OrchestraTransport
 ///
 /// Start it with `TransportBenchmark broker`, `silo` or `up`.
 struct EchoApplication: OrchestraApplication {
-    static let grains: [any Grain.Type] = [EchoGrain.self, TallyGrain.self]
-    static let workflows: [any Workflow.Type] = [TenSteps.self, Waiting.self]
-    static let agents = [Agent("echo") { $0.input }]
+    static let application = Application(
+        grains: [EchoGrain.self, TallyGrain.self], workflows: [TenSteps.self, Waiting.self],
+        agents: [Agent("echo") { $0.input }])
 }
 
 /// An in-memory grain that does the same work as the baseline's ``KeyActor``.

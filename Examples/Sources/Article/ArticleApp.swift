@@ -9,7 +9,6 @@ import Orchestra
 ///     swift run article workflow approve WORKFLOW_ID approval --by ada
 @main
 struct ArticleApp: OrchestraApplication {
-    static let grains: [any Grain.Type] = [Archive.self]
-    static let workflows: [any Workflow.Type] = [Article.self]
-    static let agents = [researcher, lawyer, writer, critic]
+    static let application = Application(
+        grains: [Archive.self], workflows: [Article.self], agents: [researcher, lawyer, writer, critic])
 }

@@ -7,7 +7,6 @@ import Orchestra
 ///     swift run counter run --workflow headline "Kafka is a log. Grains are actors. Agents do the work."
 @main
 struct CounterApp: OrchestraApplication {
-    static let grains: [any Grain.Type] = [Counter.self, Offer.self, Cart.self]
-    static let workflows: [any Workflow.Type] = [Headline.self]
-    static let agents = [headlineWriter]
+    static let application = Application(
+        grains: [Counter.self, Offer.self, Cart.self], workflows: [Headline.self], agents: [headlineWriter])
 }

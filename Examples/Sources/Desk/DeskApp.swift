@@ -8,7 +8,5 @@ let desk = Agent(
 
 @main
 struct DeskApp: OrchestraApplication {
-    static let grains: [any Grain.Type] = [Stock.self]
-    static let workflows: [any Workflow.Type] = [AnswerMail.self]
-    static let agents = [triage, desk]
+    static let application = Application(grains: [Stock.self], workflows: [AnswerMail.self], agents: [triage, desk])
 }

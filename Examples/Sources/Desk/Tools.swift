@@ -4,6 +4,8 @@ struct StockOf: Tool {
     static let description = "Returns the number of pieces of a product that are in stock."
     var product: String
 
+    func policy() -> ToolPolicy { .readOnly }
+
     func run(_ context: ToolContext) async throws -> Int {
         try await context.cluster.grain(Stock.self, key: product).query(Stock.Read()).value
     }
@@ -17,9 +19,11 @@ struct Reserve: Tool {
 
     /// Identifies the side effect, so that a repeated call returns the first result. The effect is idempotent
     /// because the grain deduplicates commands by their request id.
-    var effect: Effect? { .idempotent("reserve", "\(order)/\(product)") }
+    func policy() -> ToolPolicy {
+        .idempotent("reserve", subject: "\(order)/\(product)")
+            .requiringApproval(from: "sales", timeout: .hours(4), if: pieces > 10)
+    }
     /// Requires approval for more than 10 pieces.
-    var approval: ToolApproval? { pieces > 10 ? .required(approvers: "sales", timeout: .hours(4)) : nil }
 
     func run(_ context: ToolContext) async throws -> Int {
         try await context.cluster.grain(Stock.self, key: product)

@@ -11,7 +11,7 @@ let notify = Activity("notify") { (order: Order, _) in
 }
 
 struct ActivitiesApp: OrchestraApplication {
-    static let activities: [any AnyActivity] = [charge, notify]
+    static let application = Application(activities: [charge, notify])
 }
 
 func runActivity(_ context: WorkflowContext, order: Order) async throws {

@@ -19,6 +19,8 @@ struct LookUpOrder: Tool {
     static let description = "Returns the details of an order."
     var id: String
 
+    func policy() -> ToolPolicy { .readOnly }
+
     func run(_ context: ToolContext) async throws -> Order {
         guard let order = try await orders.find(id) else { throw ToolError("There is no order \(id).") }
         return order
@@ -34,7 +36,7 @@ struct Refund: Tool {
     var order: String
     var cents: Int
 
-    var effect: Effect? { .idempotent("refund", order) }
+    func policy() -> ToolPolicy { .idempotent("refund", subject: order) }
 
     func run(_ context: ToolContext) async throws -> Receipt {
         try await bank.refund(order, cents: cents, idempotencyKey: context.idempotencyKey)
@@ -82,7 +84,7 @@ let frontDesk = Agent(
 
 let historian = Agent(
     "historian", instructions: "Answer questions about the repository's history.",
-    tools: [.mcp("git", only: ["git_log"])])
+    tools: [.mcp("git", only: ["git_log"], policy: .readOnly)])
 
 let assistant = Agent(
     "assistant", instructions: "Answer briefly.",
@@ -105,6 +107,8 @@ struct RateOrder: Tool {
     ]
     var order: String
     var stars: Int
+
+    func policy() -> ToolPolicy { .idempotentPerCall }
 
     func run(_ context: ToolContext) async throws -> String { "Thank you for rating order \(order)." }
 }

@@ -13,6 +13,8 @@ struct CountLines: Tool {
     static let parameters = [ToolParameter("id", "The id of the attachment.")]
     var id: String
 
+    func policy() -> ToolPolicy { .readOnly }
+
     func run(_ context: ToolContext) async throws -> Int {
         guard let file = try await context.attachments().first(where: { $0.blobID == id }) else {
             throw ToolError("This conversation has no attachment \(id).")
@@ -24,6 +26,8 @@ struct CountLines: Tool {
 struct DrawChart: Tool {
     static let description = "Draws the sales of a year."
     var year: Int
+
+    func policy() -> ToolPolicy { .readOnly }
 
     func run(_ context: ToolContext) async throws -> MessageContent {
         let chart = Attachment(data: try await charts.png(year: year), mediaType: "image/png")

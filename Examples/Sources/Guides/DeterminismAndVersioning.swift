@@ -34,5 +34,5 @@ struct Payment: Workflow {
 }
 
 struct VersionedApp: OrchestraApplication {
-    static let workflows: [any Workflow.Type] = [Payment.self, PaymentV1.self]
+    static let application = Application(workflows: [Payment.self, PaymentV1.self])
 }

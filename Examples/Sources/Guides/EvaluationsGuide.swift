@@ -17,7 +17,7 @@ func evaluateInSwift(_ cluster: OrchestraClient) async throws {
 
 func replayIncident() async throws {
     let run = try RecordedRun(contentsOfFile: "Tests/Fixtures/chat-7.json")
-    let cluster = try await TestCluster(replaying: run, agents: [desk])
+    let cluster = try await TestCluster(replaying: run, in: Application(agents: [desk]))
     let answer = try await cluster.replay(run)
     precondition(answer == run.output)
 }
@@ -29,9 +29,9 @@ struct Payout: Tool {
     var account: String
     var cents: Int
 
-    var effect: Effect? {
-        .once("payout", account).costing(
-            .cents(cents), from: dailyPayouts, beyond: .required(approvers: "finance", timeout: .hours(8)))
+    func policy() -> ToolPolicy {
+        .once("payout", subject: account)
+            .costing(.cents(cents), from: dailyPayouts, overBudgetApprovers: "finance", timeout: .hours(8))
     }
 
     func run(_ context: ToolContext) async throws -> String { "Paid \(Money.cents(cents))." }

@@ -25,8 +25,8 @@ struct ShopAPI: GatewayExtension {
 }
 
 struct ShopApp: OrchestraApplication {
-    static let workflows: [any Workflow.Type] = [Report.self]
-    static let gatewayExtensions: [any GatewayExtension.Type] = [ShopAPI.self]
+    static let application = Application(workflows: [Report.self])
+        .addingGatewayExtensions([ShopAPI.self])
 }
 
 struct PaymentHooks: GatewayExtension {

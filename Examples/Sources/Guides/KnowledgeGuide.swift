@@ -25,8 +25,8 @@ func addAndSearch(_ cluster: OrchestraClient, text: String) async throws {
 }
 
 struct Helpdesk: OrchestraApplication {
-    static let agents = [onCall]
-    static let vectorStore = PostgresVectorStore(url: "postgresql://orchestra@db/knowledge")
+    static let application = Application(agents: [onCall])
+        .usingVectorStore(PostgresVectorStore(url: "postgresql://orchestra@db/knowledge"))
 }
 
 func checkStore(_ store: some VectorStore) async throws {
@@ -35,6 +35,6 @@ func checkStore(_ store: some VectorStore) async throws {
 
 func testWithEmbeddings(model: ScriptedModel) async throws {
     let embeddings = WordEmbeddings(synonyms: ["volume": "disk"])
-    let cluster = try await TestCluster(agents: [onCall], model: model, embeddingModel: embeddings)
+    let cluster = try await TestCluster(Application(agents: [onCall]), model: model, embeddingModel: embeddings)
     _ = cluster
 }

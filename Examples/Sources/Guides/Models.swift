@@ -25,8 +25,9 @@ let acme = ProviderProfile("acme") { profile in
 }
 
 struct AcmeApp: OrchestraApplication {
-    static let model = ModelClient(
-        .init(provider: acme, model: "acme-large", apiKey: ProcessInfo.processInfo.environment["ACME_API_KEY"]))
+    static let application = Application(
+        model: ModelClient(
+            .init(provider: acme, model: "acme-large", apiKey: ProcessInfo.processInfo.environment["ACME_API_KEY"])))
 }
 
 struct EchoModel: ChatCompletion {
@@ -40,5 +41,5 @@ struct EchoModel: ChatCompletion {
 }
 
 struct EchoApp: OrchestraApplication {
-    static let model = EchoModel()
+    static let application = Application(model: EchoModel())
 }

@@ -6,6 +6,8 @@ struct ShowOrder: Tool {
     static let description = "Shows one of the customer's orders."
     var id: String
 
+    func policy() -> ToolPolicy { .readOnly }
+
     func run(_ context: ToolContext) async throws -> Order {
         let isStaff = context.caller.groups.contains("support")
         guard let order = try await orders.find(id), isStaff || order.customer == context.caller.user else {

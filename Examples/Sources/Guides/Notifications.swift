@@ -38,7 +38,7 @@ struct RefundAndNotify: Tool {
     var order: String
     var cents: Int
 
-    var effect: Effect? { .idempotent("refund", order) }
+    func policy() -> ToolPolicy { .idempotent("refund", subject: order) }
 
     func run(_ context: ToolContext) async throws -> Receipt {
         let receipt = try await bank.refund(order, cents: cents, idempotencyKey: context.idempotencyKey)
@@ -48,7 +48,7 @@ struct RefundAndNotify: Tool {
 }
 
 func readNotifications(order: Order) async throws {
-    let cluster = try await TestCluster(workflows: [PayOrder.self], activities: [charge])
+    let cluster = try await TestCluster(Application(workflows: [PayOrder.self], activities: [charge]))
     let ada = Caller(user: "ada")
     let session = try cluster.session(of: ada)
     try await session.subscribe(to: ["order.*"], id: "orders")

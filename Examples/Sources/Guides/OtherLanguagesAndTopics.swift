@@ -29,7 +29,7 @@ let viewRoute = TopicRoute.sendCommand(from: pageViews, to: Counter.self) { reco
 }
 
 struct TopicsApp: OrchestraApplication {
-    static let topics: [TopicRoute] = [checkoutRoute, viewRoute, .publish(to: receipts)]
+    static let application = Application(topics: [checkoutRoute, viewRoute, .publish(to: receipts)])
 }
 
 func publishReceipt(_ context: WorkflowContext, receipt: Receipt, order: Order) async throws {

@@ -10,7 +10,7 @@ let editors = Team(
     "editors", .groupChat([author, critic], answerFrom: author), until: [.mentions("APPROVED", from: critic)])
 
 struct Newsroom: OrchestraApplication {
-    static let agents = [editors.agent]
+    static let application = Application(agents: [editors.agent])
 }
 
 let pipeline = Team("pipeline", .sequential([researcher, author, proofreader]))

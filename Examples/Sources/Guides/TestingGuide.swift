@@ -8,7 +8,7 @@ func stubActivity(order: Order) async throws {
         guard context.attempt > 1 else { throw OrchestraError(.unavailable, "The bank is down.") }
         return Receipt(number: "R-1")
     }
-    let cluster = try await TestCluster(workflows: [Checkout.self], activities: [flakyCharge, notify])
+    let cluster = try await TestCluster(Application(workflows: [Checkout.self], activities: [flakyCharge, notify]))
     let receipt = try await cluster.client.start(Checkout(order: order)).result()
     _ = receipt
 }
@@ -18,7 +18,7 @@ func scriptModel() async throws {
         if request.messages.last?.role == .tool { return .assistant("Your order is refunded.") }
         return .calling("refund", #"{"order": "17", "cents": 990}"#)
     })
-    let cluster = try await TestCluster(agents: [desk], model: model)
+    let cluster = try await TestCluster(Application(agents: [desk]), model: model)
     _ = cluster
 }
 

@@ -3,10 +3,8 @@
 import Orchestra
 
 struct Shop: OrchestraApplication {
-    static let grains: [any Grain.Type] = [Counter.self]
-    static let workflows: [any Workflow.Type] = [Checkout.self]
-    static let agents = [desk]
-    static let activities: [any AnyActivity] = [charge, notify]
+    static let application = Application(
+        grains: [Counter.self], workflows: [Checkout.self], agents: [desk], activities: [charge, notify])
 }
 
 func connectToCluster(order: Order) async throws {
@@ -27,7 +25,7 @@ func startRemoteWorkflow(cluster: OrchestraClient) async throws {
 }
 
 func embedCluster() async throws {
-    let shop = Orchestra(workflows: [Checkout.self], activities: [charge, notify])
+    let shop = Application(workflows: [Checkout.self], activities: [charge, notify])
     let node = try shop.standalone()
     try await node.run()
 }

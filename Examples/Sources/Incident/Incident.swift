@@ -93,10 +93,10 @@ let responders = Team(
 /// Investigates the alerts on the topic `alerts`. See the README in this folder.
 @main
 struct Incident: OrchestraApplication {
-    static let workflows: [any Workflow.Type] = [Triage.self, Investigation.self]
-    static let agents = [responders.agent]
-    static let activities: [any AnyActivity] = [findTrend, rememberIncident]
-    static let topics: [TopicRoute] = [
-        .startWorkflow(from: alerts) { Triage(alert: $0.value) }, .publish(to: rollbacks),
-    ]
+    static let application = Application(
+        workflows: [Triage.self, Investigation.self], agents: [responders.agent],
+        activities: [findTrend, rememberIncident],
+        topics: [
+            .startWorkflow(from: alerts) { Triage(alert: $0.value) }, .publish(to: rollbacks),
+        ])
 }

@@ -10,22 +10,25 @@ import Orchestra
 /// Refunds are recorded in a grain. Set LEDGER_URL to send them to an external payment service instead.
 @main
 struct SupportDesk: OrchestraApplication {
-    static let grains: [any Grain.Type] = [Account.self]
-    static let agents = [
-        Agent(
-            "desk", description: "Answers customers, and refunds orders.",
-            instructions: """
-                You are the support desk of a shop. Look an order up before you refund it. Amounts are in cents. \
-                Never promise what no tool has done.
-                """,
-            tools: [.tool(LookUpOrder.self), .tool(Refund.self)])
-    ]
+    static let application = Application(
+        grains: [Account.self],
+        agents: [
+            Agent(
+                "desk", description: "Answers customers, and refunds orders.",
+                instructions: """
+                    You are the support desk of a shop. Look an order up before you refund it. Amounts are in cents. \
+                    Never promise what no tool has done.
+                    """,
+                tools: [.tool(LookUpOrder.self), .tool(Refund.self)])
+        ])
 }
 
 struct LookUpOrder: Tool {
     static let description = "Returns the refunds that were paid for an order."
     static let parameters = [ToolParameter("order", "The order number, as the customer wrote it.")]
     var order: String
+
+    func policy() -> ToolPolicy { .readOnly }
 
     func run(_ context: ToolContext) async throws -> [Receipt] { try await refunds(of: order, context) }
 }
@@ -39,13 +42,13 @@ struct Refund: Tool {
     var order: String
     var cents: Int
 
-    var effect: Effect? { .once("refund", order).costing(.cents(cents)) }
-
     /// Requires approval for refunds of 50.00 or more.
-    var approval: ToolApproval? {
-        cents < 50_00
-            ? nil
-            : .required(approvers: "lead", timeout: .hours(2), onTimeout: .escalate(to: "manager", timeout: .hours(8)))
+    func policy() -> ToolPolicy {
+        .once("refund", subject: order)
+            .costing(.cents(cents))
+            .requiringApproval(
+                from: "lead", timeout: .hours(2), onTimeout: .escalate(to: "manager", timeout: .hours(8)),
+                if: cents >= 50_00)
     }
 
     func run(_ context: ToolContext) async throws -> Receipt {

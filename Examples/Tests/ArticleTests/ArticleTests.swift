@@ -7,13 +7,12 @@ import Testing
     /// Starts the application with stub agents.
     private func makeCluster() async throws -> TestCluster {
         try await TestCluster(
-            grains: ArticleApp.grains, workflows: ArticleApp.workflows,
-            agents: [
+            ArticleApp.application.replacing(agents: [
                 Agent("researcher") { "Facts about \($0.input)." },
                 Agent("lawyer") { "Risks of \($0.input)." },
                 Agent("writer") { $0.input.contains("shorter") ? "Cats purr." : "Cats purr, and they scratch." },
                 Agent("critic") { $0.input == "Cats purr." ? "fine" : "shorter" },
-            ])
+            ]))
     }
 
     @Test func archivesApprovedArticle() async throws {

@@ -5,16 +5,16 @@ import Testing
 
 @Suite struct CounterTests {
     @Test func countSurvivesRestart() async throws {
-        let cluster = try await TestCluster(grains: CounterApp.grains)
+        let cluster = try await TestCluster(CounterApp.application)
         let visits = try cluster.client.grain(Counter.self, key: "visits")
         #expect(try await visits.send(Counter.Add(amount: 3)) == 3)
-        try await cluster.restart(grains: CounterApp.grains)
+        try await cluster.restart(with: CounterApp.application)
         #expect(try await visits.send(Counter.Add(amount: 4)) == 7)
         #expect(try await visits.query(Counter.Read()).value == 7)
     }
 
     @Test func cartsReserveOnlyAvailableStock() async throws {
-        let cluster = try await TestCluster(grains: CounterApp.grains)
+        let cluster = try await TestCluster(CounterApp.application)
         for number in 1...6 {
             _ = try await cluster.client.grain(Cart.self, key: "ann \(number)").send(Cart.Put(article: "vase"))
         }
@@ -33,7 +33,7 @@ import Testing
     }
 
     @Test func writesHeadline() async throws {
-        let cluster = try await TestCluster(workflows: CounterApp.workflows, agents: CounterApp.agents)
+        let cluster = try await TestCluster(CounterApp.application)
         let headline = try await cluster.client.start(Headline(text: "Kafka is a log. Grains are actors."))
         #expect(["KAFKA IS A LOG", "GRAINS ARE ACTORS"].contains(try await headline.result()))
     }

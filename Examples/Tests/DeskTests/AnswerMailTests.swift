@@ -12,8 +12,7 @@ let model = ScriptedModel(answering: { request in
 })
 
 @Test func sendsApprovedReplyToComplaint() async throws {
-    let cluster = try await TestCluster(
-        grains: DeskApp.grains, workflows: DeskApp.workflows, agents: DeskApp.agents, model: model)
+    let cluster = try await TestCluster(DeskApp.application, model: model)
     let mail = try await cluster.client.start(AnswerMail(mail: "My vase broke!"))
     try await mail.submitApproval("check", Approval(isApproved: true))
     #expect(try await mail.result() == "A new one is reserved; 19 are left.")
@@ -21,8 +20,7 @@ let model = ScriptedModel(answering: { request in
 
 /// The approval's eight-hour timeout passes in virtual time.
 @Test func sendsFallbackWhenApprovalTimesOut() async throws {
-    let cluster = try await TestCluster(
-        grains: DeskApp.grains, workflows: DeskApp.workflows, agents: DeskApp.agents, model: model)
+    let cluster = try await TestCluster(DeskApp.application, model: model)
     let mail = try await cluster.client.start(AnswerMail(mail: "My vase broke!"))
     #expect(try await mail.result() == "A colleague will call you.")
 }

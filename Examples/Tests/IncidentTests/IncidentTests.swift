@@ -27,8 +27,7 @@ import Testing
     private func start() async throws -> TestCluster {
         let trend = Activity("find-trend") { (samples: Samples, _) in "It is rising." }
         let cluster = try await TestCluster(
-            workflows: Incident.workflows, agents: Incident.agents, activities: [trend, rememberIncident],
-            model: Self.model)
+            Incident.application.replacing(activities: [trend]), model: Self.model)
         let runbook = KnowledgeDocument(
             name: "releases.md", text: "Undo a slow deployment.", metadata: ["area": "releases"])
         _ = try await cluster.client.knowledge("runbooks").add([runbook]).result()

@@ -23,7 +23,7 @@ import Testing
 
     @Test func refundsOrderOnlyOnce() async throws {
         let cluster = try await TestCluster(
-            grains: SupportDesk.grains, agents: SupportDesk.agents, model: Self.refunding(990))
+            SupportDesk.application, model: Self.refunding(990))
         for _ in 1...2 {
             let answer = try await cluster.client.start(Self.question).result()
             #expect(answer == #"{"cents":990,"order":"17"}"#)
@@ -33,7 +33,7 @@ import Testing
 
     @Test func largeRefundRequiresApproval() async throws {
         let cluster = try await TestCluster(
-            grains: SupportDesk.grains, agents: SupportDesk.agents, model: Self.refunding(50_00))
+            SupportDesk.application, model: Self.refunding(50_00))
         let rejected = try await cluster.client.start(Self.question)
         try await rejected.submitApproval("approval of refund 2", Approval(isApproved: false, note: "Ask for a photo."))
         #expect(try await rejected.result() == "Rejected. Ask for a photo.")
@@ -46,7 +46,7 @@ import Testing
 
     @Test func refundIsPaidOnceWhicheverProcessCrashes() async throws {
         let makeCluster = {
-            try await TestCluster(grains: SupportDesk.grains, agents: SupportDesk.agents, model: Self.refunding(990))
+            try await TestCluster(SupportDesk.application, model: Self.refunding(990))
         }
         let report = try await TestCluster.exploreCrashes(in: makeCluster) { cluster in
             _ = try await cluster.client.start(Self.question).result()
@@ -63,7 +63,7 @@ import Testing
         var order: String
         var cents: Int
 
-        var effect: Effect { .idempotent("refund", order) }
+        func policy() -> ToolPolicy { .idempotent("refund", subject: order) }
 
         func run(_ context: ToolContext) async throws -> Receipt {
             try await context.cluster.grain(Account.self, key: order).send(Account.Pay(cents: cents))
@@ -74,7 +74,7 @@ import Testing
         let careless = Agent(
             "desk", instructions: "Refund.", tools: [.tool(LookUpOrder.self), .tool(CarelessRefund.self)])
         let makeCluster = {
-            try await TestCluster(grains: SupportDesk.grains, agents: [careless], model: Self.refunding(990))
+            try await TestCluster(SupportDesk.application.replacing(agents: [careless]), model: Self.refunding(990))
         }
         let failures = try await TestCluster.exploreCrashes(in: makeCluster) { cluster in
             _ = try await cluster.client.start(Self.question).result()

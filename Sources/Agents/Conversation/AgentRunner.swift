@@ -14,50 +14,18 @@ struct AgentRunner: Sendable {
     let outputSchema: OutputSchema?
     let middleware: [Middleware]
     let limits: AgentLimits
-    let budget: Budget?
-    /// The name of the helper agent that runs the tools, if they run in another pool.
-    let executor: String?
+    var budget: Budget?
+    /// The pool that runs the tools and the name of their task handler, unless they run in the agent's own pool.
+    var toolPool: (handler: String, pool: AgentPool)?
+    /// The model that takes the place of the worker's default model.
+    var defaultModel: (any ChatCompletion)?
 
     /// Whether an answer can take several steps, so that it needs a conversation.
     var needsConversation: Bool { !tools.isEmpty || outputSchema != nil || !middleware.isEmpty }
 
-    private var reviewsInput: Bool { stages(among: [.input]) != nil }
+    private var reviewsInput: Bool { hasMiddleware(for: .input) }
 
-    func work(_ context: AgentContext) async throws -> String {
-        let task = ConversationTask(context)
-        let context = context.working(for: task?.origin, budget: budget)
-        guard let task else { return try await answer(context) }
-        do {
-            switch task {
-            case .model(let task): return try MessageCoding.text(await requestModel(task, context))
-            case .review(let task): return try MessageCoding.text(await review(task, context))
-            case .tool(let task): return try MessageCoding.text(await call(task, context))
-            case .dryRun(let dryRun):
-                // An evaluation has its own budget, and must not use up the budget of real conversations.
-                let context = context.working(for: task.origin, budget: nil)
-                return try MessageCoding.text(await dryRun.run(by: self, context))
-            case .summary(let count, let point, let share, _, _):
-                let conversation = try await context.modelContext(count, reviewsInput: reviewsInput)
-                let requester = ModelRequester(runner: self, limits: limits.within(share), context: context)
-                return try MessageCoding.text(await requester.summarize(conversation, before: point))
-            case .plan(let name, let arguments):
-                let isPublic = tools.contains { $0.isPublic && $0.definition.name == name }
-                let plan =
-                    isPublic
-                    ? plan(forTool: name, arguments: arguments, tools: tools, context: context)
-                    : .init(problem: "There is no public tool \"\(name)\".")
-                return try MessageCoding.text(plan)
-            }
-        } catch let error as OrchestraError {
-            throw error.retryableIfTimedOut
-        }
-    }
-
-    /// Returns the given stages for which the agent has middleware, or `nil` if there are none.
-    func stages(among stages: [Middleware.Stage]) -> [Middleware.Stage]? {
-        let found = stages.filter { stage in middleware.contains { $0.stage == stage } }
-        return found.isEmpty ? nil : found
-    }
+    func hasMiddleware(for stage: Middleware.Stage) -> Bool { middleware.contains { $0.stage == stage } }
 
     /// Returns the system message, and the part of it that is the agent's own instructions.
     ///
@@ -74,7 +42,7 @@ struct AgentRunner: Sendable {
     }
 
     /// Answers with a single model request, outside a conversation. `runAgent` uses this for simple agents.
-    private func answer(_ context: AgentContext) async throws -> String {
+    func answer(_ context: AgentContext) async throws -> String {
         guard tools.isEmpty, middleware.isEmpty else {
             throw OrchestraError(
                 .invalidArgument, "This agent has tools or middleware, so it must run in a conversation.",
@@ -92,7 +60,32 @@ struct AgentRunner: Sendable {
         return response.message.content
     }
 
-    private func review(_ task: ReviewTask, _ context: AgentContext) async throws -> ReviewResult {
+    // MARK: The tasks of a conversation
+
+    func callTool(_ task: ToolTask, _ context: AgentContext) async throws -> ToolTask.Reply {
+        let tools: [AgentTool]
+        do {
+            tools = try await allTools(context)
+        } catch let error as OrchestraError where error.isDefiniteRejection && task.resolution == nil {
+            return .ended(result: .failed(Secrets.shared.redacting(error.message)))
+        }
+        return try await task.run(among: tools, context: context)
+    }
+
+    func planPublicCall(_ task: PlanTask, _ context: AgentContext) async throws -> ToolPlan {
+        guard tools.contains(where: { $0.isPublic && $0.name == task.call.name }) else {
+            return ToolPlan(action: .fail(reason: "There is no public tool \"\(task.call.name)\"."))
+        }
+        return plan(task.call, among: tools, context: context)
+    }
+
+    func summarize(_ task: SummaryTask, _ context: AgentContext) async throws -> SummaryTask.Reply {
+        let conversation = try await context.modelContext(task.count, reviewsInput: reviewsInput)
+        let requester = ModelRequester(runner: self, limits: limits.within(task.limits), context: context)
+        return try await requester.summarize(conversation, before: task.point)
+    }
+
+    func review(_ task: ReviewTask, _ context: AgentContext) async throws -> ReviewTask.Reply {
         var kernel = context.kernel
         kernel.middleware = middleware
         var history: [MessageContent] = []
@@ -105,13 +98,11 @@ struct AgentRunner: Sendable {
         var outcome = try await kernel.review(
             task.stage, task.subject, startingAt: task.resumeAt, approvals: task.approvals)
         outcome.decisions = decisions.suffix(100) + outcome.decisions
-        return ReviewResult(outcome: outcome, history: history, task: context.taskID)
+        return ReviewTask.Reply(outcome: outcome, history: history)
     }
 
-    private func requestModel(_ task: ModelTask, _ context: AgentContext) async throws -> ModelResult {
-        guard task.isInputReviewed == true || !reviewsInput else {
-            return ModelResult(outcome: .needsInputReview)
-        }
+    func requestModel(_ task: ModelTask, _ context: AgentContext) async throws -> ModelTask.Reply {
+        guard task.isInputReviewed || !reviewsInput else { return ModelTask.Reply(outcome: .needsInputReview) }
         let conversation = try await context.modelContext(task.count, task.entries, reviewsInput: reviewsInput)
         let requester = ModelRequester(runner: self, limits: limits.within(task.limits), context: context)
         let tools = try await allTools(context)
@@ -122,41 +113,36 @@ struct AgentRunner: Sendable {
             tools: tools.map(\.definition), toolChoice: task.tools, input: messages.last?.content)
         request.tokensRead = conversation.inputTokens(bytesPerToken: 1)
         if let point = requester.earlyCompactionPoint(of: conversation, request) {
-            return ModelResult(outcome: .needsCompaction(point: point, usage: nil))
+            return ModelTask.Reply(outcome: .needsCompaction(point: point, usage: nil))
         }
         try await context.kernel.loadAttachments(of: &request)
-        let review = try await requester.review(request, approvals: task.approvals ?? [])
+        let review = try await requester.review(request, approvals: task.approvals)
         let startedAt = Timestamp.now
-        let outcome: ModelResult.Outcome =
+        let outcome: ModelTask.Outcome =
             switch review.verdict {
             case .reject(let reason): .rejected(reason: reason)
-            case .needsApproval(let approval): .needsApproval(approval)
+            case .needsApproval(let approval): .needsApproval(approval: approval)
             case .respond(let text):
-                .reply(
-                    makeReply(
-                        .assistant(text), usage: nil, tools: tools, requester: requester, conversation: conversation))
+                responded(
+                    with: .assistant(text), usage: nil, tools: tools, requester: requester, conversation: conversation)
             case .proceed:
                 try await send(
                     review.subject.request, entryIndex: task.count, tools: tools, requester: requester,
                     conversation: conversation)
             }
-        var result = ModelResult(outcome: outcome, decisions: review.decisions.isEmpty ? nil : review.decisions)
-        if case .reply = outcome {
+        var reply = ModelTask.Reply(outcome: outcome, decisions: review.decisions)
+        if case .responded = outcome {
             let setup = ModelCall.Setup(instructions: prompt.instructions, tools: tools)
-            result.call = ModelCall(startedAt: startedAt, setup == conversation.latestSetup ? nil : setup, context)
-            // A user can download a result that is in the blob store, so such a result must not have the instructions.
-            if result.call?.setup != nil, BlobReference.isNeeded(for: try MessageCoding.text(result)) {
-                result.call?.setup = nil
-            }
+            reply.call = ModelCall(startedAt: startedAt, setup == conversation.latestSetup ? nil : setup, context)
         }
-        return result
+        return reply
     }
 
     /// Sends the request, and asks for compaction if the conversation has become too long or cannot be sent.
     private func send(
         _ request: ChatRequest, entryIndex: Int, tools: [AgentTool], requester: ModelRequester,
         conversation: ModelContext
-    ) async throws -> ModelResult.Outcome {
+    ) async throws -> ModelTask.Outcome {
         let response: ChatResponse
         do throws(ModelError) {
             response = try await requester.send(request, used: conversation.used, streamingAt: entryIndex)
@@ -174,10 +160,9 @@ struct AgentRunner: Sendable {
             return .needsCompaction(point: point, usage: nil)
         }
         guard response.finishReason == .length else {
-            return .reply(
-                makeReply(
-                    response.message, usage: response.usage, tools: tools, requester: requester,
-                    conversation: conversation))
+            return responded(
+                with: response.message, usage: response.usage, tools: tools, requester: requester,
+                conversation: conversation)
         }
         // Some servers end a response with `length` when the window is full, before the output limit is reached.
         guard requester.mayHaveFilledWindow(response, request), !conversation.wasJustCompacted,
@@ -188,21 +173,24 @@ struct AgentRunner: Sendable {
         return .needsCompaction(point: point, usage: response.usage)
     }
 
-    private func makeReply(
-        _ message: ChatMessage, usage: TokenUsage?, tools: [AgentTool], requester: ModelRequester,
+    private func responded(
+        with original: ChatMessage, usage: TokenUsage?, tools: [AgentTool], requester: ModelRequester,
         conversation: ModelContext
-    ) -> ModelReply {
-        var message = message
+    ) -> ModelTask.Outcome {
+        var message = original
         message.citations = conversation.messages.flatMap(\.citations).mentioned(in: message.content)
-        var plans = message.toolCalls.map {
-            plan(forTool: $0.name, arguments: $0.arguments, tools: tools, context: requester.context)
+        var plans = message.toolCalls.map { plan($0, among: tools, context: requester.context) }
+        let subagentCount = plans.count { if case .callSubagent = $0.action { true } else { false } }
+        let share = requester.limits.share(for: subagentCount, after: conversation.used + usage)
+        for index in plans.indices {
+            guard case .callSubagent(let name, _) = plans[index].action else { continue }
+            plans[index].action = .callSubagent(name: name, limits: share)
         }
-        let share = requester.limits.share(for: plans.count { $0.calledAgent != nil }, after: conversation.used + usage)
-        for index in plans.indices where plans[index].calledAgent != nil { plans[index].share = share }
-        return ModelReply(
+        let response = ModelResponse(
             message: message, usage: usage, limits: requester.limits, plans: plans,
             validationError: plans.isEmpty ? problem(of: message.content) : nil,
-            needsOutputReview: stages(among: [.output]) == nil ? nil : true)
+            needsOutputReview: hasMiddleware(for: .output))
+        return .responded(response: response)
     }
 
     private func problem(of text: String) -> String? {

@@ -63,30 +63,3 @@ extension TenantBlobs {
         }
     }
 }
-
-extension MessageContent {
-    private static let partsPrefix = #"{"$parts":"#
-
-    /// Decodes the result of a tool call. See ``toolResult(storingAttachmentsIn:)``.
-    init(toolResult text: String) {
-        let isEncoded = text.utf8.starts(with: MessageContent.partsPrefix.utf8)
-        let decoded = isEncoded ? try? MessageCoding.decode([String: [ContentPart]].self, from: Bytes(text.utf8)) : nil
-        self = decoded?["$parts"].map(MessageContent.init) ?? MessageContent(text)
-    }
-
-    /// Returns the content as the text that tasks and effect records carry.
-    ///
-    /// Plain text stays as it is. Anything else, including text that looks like the encoded form, becomes JSON.
-    func toolResult(storingAttachmentsIn blobs: TenantBlobs) async throws(OrchestraError) -> String {
-        if parts.allSatisfy({ $0.text != nil }), !text.utf8.starts(with: MessageContent.partsPrefix.utf8) {
-            return text
-        }
-        var stored = parts
-        for (index, part) in parts.enumerated() {
-            // The tool has already run, so keep the data in the result if the store fails.
-            guard let attachment = part.attachment, let blob = try? await blobs.store(attachment) else { continue }
-            stored[index] = ContentPart(blob)
-        }
-        return try MessageCoding.text(["$parts": stored])
-    }
-}

@@ -1,5 +1,5 @@
 import OrchestraCore
-package import OrchestraGrains
+import OrchestraGrains
 import OrchestraKernel
 public import OrchestraModels
 public import OrchestraWorkflows
@@ -117,59 +117,17 @@ public struct Conversation: Workflow, InternalProperties {
         try await context.continueAsNew(with: next)
     }
 
-    /// Runs a task on a worker as one step, and decodes the reply.
-    func execute<Reply: Decodable>(
-        _ task: ConversationTask, returning _: Reply.Type, of agent: String? = nil, step: String,
-        context: WorkflowContext
-    ) async throws -> Reply {
-        var task = task
-        if case .review(var review) = task {
-            review.origin = origin
-            task = .review(review)
-        }
-        let reply = try await context.runTask(
-            of: agent ?? activeAgent, MessageCoding.text(task), step: step,
-            timeout: max(timeout ?? .zero, Conversation.stepTimeout),
-            retry: retry)
-        return try MessageCoding.decode(Reply.self, from: Bytes(reply.utf8))
+    /// Runs a task on a worker as one step, and returns the reply.
+    ///
+    /// - Parameter handler: The name of the task handler. The default is the active agent.
+    func execute<Task: ConversationTask>(
+        _ task: Task, on handler: String? = nil, step: String, context: WorkflowContext
+    ) async throws -> Task.Reply {
+        let output = try await context.executeTask(
+            Task.kind, on: handler ?? activeAgent, input: MessageCoding.text(task), step: step,
+            timeout: max(timeout ?? .zero, Conversation.stepTimeout), retry: retry)
+        return try Task.decode(output)
     }
-}
-
-/// The built-in workflow that runs one call of a public tool. Approvals and effects work as they do in a conversation.
-package struct ToolUse: Workflow {
-    package static let name = "tool"
-
-    /// The name of the agent that has the tool.
-    package var agent: String
-    package var tool: String
-    /// The arguments, as a JSON object.
-    var arguments: String
-
-    package init(_ tool: String, of agent: String, arguments: String) {
-        self.tool = tool
-        self.agent = agent
-        self.arguments = arguments
-    }
-
-    package func run(_ context: WorkflowContext) async throws -> String {
-        let conversation = Conversation(with: agent)
-        let plan = try await conversation.execute(
-            .plan(tool, arguments: arguments), returning: ModelReply.Plan.self, step: "plan", context: context)
-        let call = ToolCall(id: "", name: tool, arguments: arguments)
-        var run = ToolCallRun(
-            conversation: conversation, call: call, plan: plan, name: ToolCallRun.stepName(of: tool), context: context)
-        let text = try await run.result().text
-        guard !text.hasPrefix("Error: ") else { throw OrchestraError(.agentFailed, String(text.dropFirst(7))) }
-        return text
-    }
-}
-
-/// The built-in grains and workflows that every application needs for conversations.
-package enum ConversationParts {
-    package static let grains: [any Grain.Type] = [
-        EffectRecord.self, TokenStream.self, Quota.self, PausedTools.self, TaskStatistics.self,
-    ]
-    package static let workflows: [any Workflow.Type] = [Conversation.self, SubagentCall.self, ToolUse.self]
 }
 
 extension ToolLoop {

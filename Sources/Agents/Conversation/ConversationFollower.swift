@@ -90,12 +90,14 @@ package struct ConversationFollower: Sendable {
                 case .entries(let entries, let others):
                     for entry in entries {
                         details = Details(
-                            position: details.position + 1, messageID: entry.messageID, replyTo: entry.replyTo,
-                            usage: details.usage + entry.usage, memberWorkflowID: entry.member?.workflowID)
+                            position: details.position + 1, messageID: entry.asInput?.messageID, replyTo: entry.replyTo,
+                            usage: details.usage + entry.usage, memberWorkflowID: entry.asMember?.workflowID)
                         for event in events(of: entry, details, merged: merger.apply(entry)) {
                             try await receive(event)
                         }
-                        if entry.isVisible || entry.failure != nil { details.usage = nil }
+                        if entry.endsTurn || entry.visibleMessage(includesReasoning: false) != nil {
+                            details.usage = nil
+                        }
                     }
                     for event in others { try await receive(.transient(event)) }
                 }
@@ -113,9 +115,8 @@ package struct ConversationFollower: Sendable {
             return [.message(message, details)]
                 + merged[(index + 1)...].map(Event.transient)
         }
-        guard let failure = entry.failure else { return merged.map(Event.transient) }
-        let error = OrchestraError(.agentFailed, failure, causeCode: entry.failureCause)
-        return [.failure(error, details)] + merged.map(Event.transient)
+        guard let failure = entry.asFailure else { return merged.map(Event.transient) }
+        return [.failure(failure.error, details)] + merged.map(Event.transient)
     }
 
     /// Waits until an update has been handled. A slow receiver therefore gets fewer and larger chunks, and no queue
@@ -148,7 +149,7 @@ package struct ConversationFollower: Sendable {
                 )
             }
             // A follower that catches up needs only the messages of members that have ended.
-            let ended = Set(page.elements.compactMap { $0.member?.stage == .ended ? $0.member?.workflowID : nil })
+            let ended = Set(page.elements.compactMap(\.asMember).filter(\.hasEnded).map(\.workflowID))
             for entry in page.elements {
                 await members.follow(entry, skipping: version == nil ? ended : [])
                 await submit(.entries([entry], []), to: updates)

@@ -316,11 +316,14 @@ struct EventMerger {
         let entryIndex = next
         next += 1
         let known = streamed?.entryIndex == entryIndex ? streamed.take() : nil
-        guard entry.failure == nil else { return [] }
+        guard entry.asFailure == nil else { return [] }
         // A summary or a correction takes the place of a response that was discarded.
-        guard entry.isVisible else { return known == nil ? [] : [.restarted] }
-        let message = entry.visibleMessage(includesReasoning: includesReasoning)
-        if let member = entry.member { return [.member(member.name, workflowID: member.workflowID, .message(message))] }
+        guard let message = entry.visibleMessage(includesReasoning: includesReasoning) else {
+            return known == nil ? [] : [.restarted]
+        }
+        if let member = entry.asMember {
+            return [.member(member.name, workflowID: member.workflowID, .message(message))]
+        }
         guard message.role == .assistant else { return [.message(message)] }
         var events: [ConversationEvent] = []
         var rest = TokenStream.Chunk(

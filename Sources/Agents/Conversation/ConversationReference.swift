@@ -24,7 +24,7 @@ extension OrchestraClient {
 }
 
 /// An event that occurs while an agent answers a message.
-public enum ConversationEvent: Codable, Sendable, Hashable {
+public enum ConversationEvent: Sendable, Hashable {
     /// The next chunk of the response's text.
     case text(String)
     /// The next chunk of the model's reasoning. Only a listener that asks for reasoning receives it.
@@ -34,7 +34,8 @@ public enum ConversationEvent: Codable, Sendable, Hashable {
     case restarted
     /// The agent is calling these tools. Some calls may wait for approval.
     case calling([ToolCall])
-    /// A complete message was added to the transcript. It comes from the user, the agent or a tool.
+    /// A complete message was added to the transcript. It comes from the user, the agent or a tool. The message of a
+    /// tool has its `toolOutcome`.
     case message(ChatMessage)
     /// The agent is delayed for the given reason, such as an unavailable model. The step is being retried.
     case delayed(String)
@@ -160,9 +161,9 @@ public struct ConversationReference: Sendable {
         let entries = try await cluster.conversationEntries(count, in: id)
         guard
             let index = entries.firstIndex(where: { $0.replyTo == name })
-                ?? entries.firstIndex(where: { $0.messageID == name })
+                ?? entries.firstIndex(where: { $0.asInput?.messageID == name })
         else { return .new }
-        let pair = [entries[...index].last(where: \.isUserMessage), entries[index]].compactMap(\.self)
+        let pair = [entries[...index].last { $0.asInput != nil }, entries[index]].compactMap(\.self)
         let loaded = try await cluster.blobs(of: id).loadingMessages(of: pair, limit: .max)
         guard loaded[0].message == .user(text, attachments: attachments) else {
             throw OrchestraError(
@@ -215,8 +216,8 @@ extension OrchestraClient {
             of: conversationEntries(count, in: id), limit: largeMessageBytes)
         let usage = entries.reduce(nil as TokenUsage?) { $0 + $1.usage }
         return (
-            entries.filter(\.isVisible).map { $0.visibleMessage(includesReasoning: includesReasoning) },
-            usage ?? TokenUsage(inputTokens: 0, outputTokens: 0), entries.flatMap { $0.decisions ?? [] }
+            entries.compactMap { $0.visibleMessage(includesReasoning: includesReasoning) },
+            usage ?? TokenUsage(inputTokens: 0, outputTokens: 0), entries.flatMap(\.decisions)
         )
     }
 
@@ -287,7 +288,7 @@ extension OrchestraClient {
 
 extension ConversationEntry {
     fileprivate func answer() throws(OrchestraError) -> String {
-        if let failure { throw OrchestraError(.agentFailed, failure, causeCode: failureCause) }
-        return message.content
+        if let failure = asFailure { throw failure.error }
+        return message?.content ?? ""
     }
 }

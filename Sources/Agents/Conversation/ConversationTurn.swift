@@ -37,7 +37,9 @@ struct ConversationTurn {
     /// The caller's messages, as the middleware has changed them so far.
     private var inputs: [ChatMessage]
     private var inputReview = InputReview.unknown
-    private var transcript: Transcript
+    private var transcript: TranscriptWriter
+    /// The decisions of middleware that are written with the next entry.
+    private var pendingDecisions: [MiddlewareDecision] = []
     private var loop: ToolLoop?
 
     init(conversation: Conversation, message incoming: Conversation.IncomingMessage, context: WorkflowContext) {
@@ -50,7 +52,7 @@ struct ConversationTurn {
         }
         inputs = conversation.sanitizedHistory + [.user(incoming.text, attachments: incoming.attachments ?? [])]
         // A long-running conversation does not know its number of earlier entries until it appends to them.
-        transcript = Transcript(hasEarlierMessages: conversation.input == nil && conversation.storedInput == nil)
+        transcript = TranscriptWriter(hasEarlierTurns: conversation.input == nil && conversation.storedInput == nil)
     }
 
     /// Returns the answer, or records the failure in the transcript and throws it.
@@ -73,45 +75,51 @@ struct ConversationTurn {
                     causeCode: OrchestraError.Code.interrupted.rawValue)
             }
         } catch let error as OrchestraError {
-            var failure = ConversationEntry(message: .assistant(""), replyTo: messageID, failure: error.message)
-            failure.omitsTurn = mustOmitTurn(after: error) ? true : nil
-            if error.causeCode == .interrupted, inputReview == .unknown {
-                failure.unreviewedBy = conversation.activeAgent
-            }
-            failure.decisions = transcript.decisions.isEmpty ? nil : transcript.decisions
-            failure.failureCause = error.causeCode?.rawValue
-            // After a handoff, the input of an omitted turn would otherwise remain next to the note about its tool
-            // calls.
-            let withheld = (inputReview == .pending && loop != nil ? Array(inputs.indices) : []).map {
-                ConversationEntry(message: .user(ConversationTurn.omittedMessage), isModelOnly: true, replacedInput: $0)
-            }
-            _ = try await context.write(withheld + [failure], step: "failure")
+            try await recordFailure(error)
             throw error
         }
     }
 
-    /// Returns whether later turns must not send this one to a model. Input that the input middleware has not checked
-    /// must never be sent.
-    private func mustOmitTurn(after error: OrchestraError) -> Bool {
+    private mutating func recordFailure(_ error: OrchestraError) async throws {
+        var entries: [ConversationEntry] = []
+        // After a handoff, the input of an omitted turn would otherwise remain next to the note about its tool calls.
+        if inputReview == .pending, loop != nil {
+            let omitted = StoredMessage(.user(ConversationTurn.omittedMessage))
+            entries = inputs.indices.map { .inputReplacement(.init(body: omitted, position: $0)) }
+        }
+        let failure = ConversationEntry.Failure(
+            replyTo: messageID, reason: error.message, cause: error.causeCode, disclosure: disclosure(after: error),
+            decisions: takeDecisions())
+        _ = try await context.write(entries + [.failure(failure)], step: "failure")
+    }
+
+    /// Returns whether later turns may send this one to a model. Input that the input middleware has not checked must
+    /// never be sent.
+    private func disclosure(after error: OrchestraError) -> ConversationEntry.Failure.Disclosure {
         let cause = ModelError.Code(rawValue: error.causeCode?.rawValue ?? "")
-        if error.causeCode == .rejected || ConversationTurn.contentFailures.contains(cause) { return true }
+        if error.causeCode == .rejected || ConversationTurn.contentFailures.contains(cause) { return .forbidden }
         switch inputReview {
-        // After an interruption, the next worker decides, because it knows whether the agent has such middleware.
-        case .unknown: return !ConversationTurn.modelFailures.contains(cause) && error.causeCode != .interrupted
-        case .pending: return true
-        case .done: return false
+        // The next worker decides, because it knows whether the agent has such middleware.
+        case .unknown where error.causeCode == .interrupted:
+            return .dependsOnMiddleware(agent: conversation.activeAgent)
+        case .unknown: return ConversationTurn.modelFailures.contains(cause) ? .allowed : .forbidden
+        case .pending: return .forbidden
+        case .done: return .allowed
         }
     }
 
+    private mutating func takeDecisions() -> [MiddlewareDecision] { exchange(&pendingDecisions, with: []) }
+
     private mutating func converse() async throws -> ChatMessage {
         try conversation.origin?.checkDepth()
-        var new = inputs.map { ConversationEntry(message: $0, isInput: true) }
-        if messageID != context.id { new[new.count - 1].messageID = messageID }
-        try await transcript.append(new, step: "said", context)
+        var given = inputs.map { ConversationEntry.Input(body: StoredMessage($0)) }
+        if messageID != context.id { given[given.count - 1].messageID = messageID }
+        let entries = given.map(ConversationEntry.input)
+        try await transcript.append(entries, step: "said", context: context)
         // If the first task carries the whole transcript, the worker does not have to query it.
         let isShort =
             inputs.reduce(0) { $0 + $1.promptBytes } <= ConversationTurn.maximumInlineBytes
-            && transcript.count == new.count
+            && transcript.count == entries.count
         var approvals: [MiddlewareApproval] = []
         var round = 0
         // The tool loop, the approvals and the compaction each have a limit, so this loop ends.
@@ -119,16 +127,14 @@ struct ConversationTurn {
             round += 1
             let task = ModelTask(
                 count: transcript.count, tools: loop?.toolChoice ?? .auto, limits: conversation.limits,
-                entries: round == 1 && isShort ? new : nil, digest: transcript.digest,
-                isInputReviewed: inputReview == .done ? true : nil, approvals: approvals.isEmpty ? nil : approvals,
-                origin: conversation.origin)
-            let result = try await conversation.execute(
-                .model(task), returning: ModelResult.self, step: "model \(round)", context: context)
-            transcript.decisions += result.decisions ?? []
-            switch result.outcome {
+                entries: round == 1 && isShort ? entries : nil, digest: transcript.digest,
+                isInputReviewed: inputReview == .done, approvals: approvals, origin: conversation.origin)
+            let reply = try await conversation.execute(task, step: "model \(round)", context: context)
+            pendingDecisions += reply.decisions
+            switch reply.outcome {
             case .needsInputReview:
-                if let response = try await reviewInput(round) {
-                    return try await finish(.init(message: .assistant(response)))
+                if let text = try await reviewInput(round) {
+                    return try await finish(with: ConversationEntry.Response(body: StoredMessage(.assistant(text))))
                 }
             case .needsCompaction(let point, let discarded):
                 inputReview = .done
@@ -140,22 +146,22 @@ struct ConversationTurn {
             case .cutOff(let reason, let discarded):
                 usage = usage + discarded
                 throw OrchestraError(.agentFailed, reason, causeCode: ModelError.Code.limitReached.rawValue)
-            case .workflow(let call):
+            case .runWorkflow(let call):
                 inputReview = .done
                 return try await run(call)
-            case .reply(let reply):
+            case .responded(let response):
                 inputReview = .done
                 approvals = []
-                if let answer = try await handle(reply, to: result.call, round) { return answer }
+                if let answer = try await handle(response, to: reply.call, round: round) { return answer }
             }
         }
     }
 
-    private mutating func finish(_ entry: ConversationEntry) async throws -> ChatMessage {
-        var answer = entry
-        answer.replyTo = messageID
-        try await transcript.append([answer], step: "answer", context)
-        return answer.message
+    private mutating func finish(with response: ConversationEntry.Response) async throws -> ChatMessage {
+        var answer = ConversationEntry.Answer(replyTo: messageID, response: response)
+        answer.response.decisions = takeDecisions()
+        try await transcript.append([.answer(answer)], step: "answer", context: context)
+        return response.body.message
     }
 
     /// Runs the workflow of an agent such as a team, and returns its output as the answer.
@@ -174,64 +180,62 @@ struct ConversationTurn {
                 .agentFailed, error.message, nextStep: error.nextStep,
                 causeCode: (error.causeCode ?? error.code).rawValue)
         }
-        var answer = ConversationEntry(message: .assistant(text), replyTo: messageID)
-        answer.message.citations = state.citations.mentioned(in: text)
-        let message = answer.message
-        _ = try answer.offloadMessage(context)
+        var message = ChatMessage.assistant(text)
+        message.citations = state.citations.mentioned(in: text)
+        let response = ConversationEntry.Response(body: StoredMessage(message))
+        let answer = ConversationEntry.answer(.init(replyTo: messageID, response: response))
         // The workflow has written entries of its own, so the transcript's length is not checked.
-        _ = try await context.write([answer], step: "(answer)")
+        _ = try await context.write([answer.offloaded(context)], step: "(answer)")
         return message
     }
 
     /// Processes a model's response, and returns the answer if the response is final.
-    private mutating func handle(_ reply: ModelReply, to call: ModelCall?, _ round: Int) async throws -> ChatMessage? {
-        usage = usage + reply.usage
-        var rules = loop ?? ToolLoop(reply.limits)
+    private mutating func handle(
+        _ response: ModelResponse, to call: ModelCall?, round: Int
+    ) async throws -> ChatMessage? {
+        usage = usage + response.usage
+        var rules = loop ?? ToolLoop(response.limits)
         let directive: ToolLoop.Directive
         do {
-            directive = try rules.next(reply.message, tokens: reply.usage?.totalTokens ?? 0)
+            directive = try rules.next(response.message, tokens: response.usage?.totalTokens ?? 0)
         } catch {
             throw OrchestraError(.agentFailed, error.message, nextStep: error.nextStep)
         }
         loop = rules
-        var entry = ConversationEntry(
-            message: reply.message, usage: reply.usage, hidesReasoning: reply.needsOutputReview)
-        entry.call = call
-        if let problem = reply.validationError {
-            guard round <= reply.limits.maxTurns else {
+        var entry = ConversationEntry.Response(
+            body: StoredMessage(response.message), usage: response.usage, call: call,
+            hidesReasoning: response.needsOutputReview)
+        if let problem = response.validationError {
+            guard round <= response.limits.maxTurns else {
                 throw OrchestraError(.agentFailed, "The response does not match the output schema: \(problem)")
             }
-            entry.isModelOnly = true
-            let correction = ChatMessage.user("Your response does not match the schema. Try again: \(problem)")
+            entry.decisions = takeDecisions()
+            let correction = StoredMessage(.user("Your response does not match the schema. Try again: \(problem)"))
             try await transcript.append(
-                [entry, .init(message: correction, isModelOnly: true)], step: "round \(round)", context)
+                [.invalidResponse(entry), .correction(correction)], step: "round \(round)", context: context)
             return nil
         }
-        if reply.needsOutputReview == true, !entry.message.content.isEmpty {
-            let task = ReviewTask(stage: .output, subject: MiddlewareSubject(MessageContent(entry.message.content)))
-            entry.message.content = try await review(task, "output \(round)").subject.content.text
-            entry.message.citations = entry.message.citations.mentioned(in: entry.message.content)
-        }
-        guard case .run(let actions) = directive else { return try await finish(entry) }
-        let runs: [ToolOutcome]
-        do {
-            runs = try await runToolCalls(actions, plans: reply.plans, round: round)
-        } catch let interruption as StepInterrupted {
-            // The model must know about these calls, because they may have had effects.
-            let results = entry.message.toolCalls.map {
-                ConversationEntry(message: ChatMessage(.tool, ToolResultText.interrupted, toolCallID: $0.id))
-            }
-            try await transcript.append([entry] + results, step: "round \(round)", context)
-            throw interruption
-        }
-        usage = runs.reduce(usage) { $0 + $1.entry.usage }
-        transcript.decisions += runs.flatMap(\.decisions)
-        try await transcript.append([entry] + runs.map(\.entry), step: "round \(round)", context)
-        if let successor = runs.lazy.compactMap(\.handoffTarget).first {
+        if response.needsOutputReview { entry.body.message = try await reviewOutput(response.message, round: round) }
+        guard case .run(let actions) = directive else { return try await finish(with: entry) }
+        // The response is written before its calls run, so that it can be inspected while they wait for approval.
+        entry.decisions = takeDecisions()
+        try await transcript.append([.toolRequest(entry)], step: "response \(round)", context: context)
+        try await runTools(actions, plans: response.plans, round: round)
+        return nil
+    }
+
+    private mutating func runTools(_ actions: [ToolLoop.Action], plans: [ToolPlan], round: Int) async throws {
+        let calls = try await ToolRound(
+            actions, plans: plans, number: round, conversation: conversation, context: context)
+        usage = calls.results.reduce(usage) { $0 + $1.usage }
+        // The model must also learn about interrupted calls, because they may have had effects.
+        try await transcript.append(
+            calls.results.map(ConversationEntry.toolResult), step: "round \(round)", context: context)
+        if let interruption = calls.interruption { throw interruption }
+        if let successor = calls.results.lazy.compactMap(\.handoffTarget).first {
             conversation.successor = successor
             inputReview = .unknown
         }
-        return nil
     }
 
     // MARK: Middleware
@@ -239,7 +243,7 @@ struct ConversationTurn {
     /// Runs the middleware of a stage, and fails the turn if the subject is rejected.
     private mutating func review(_ task: ReviewTask, _ name: String) async throws -> MiddlewareReview {
         let review = try await MiddlewareReview(task, name: name, of: conversation, context)
-        transcript.decisions += review.decisions
+        pendingDecisions += review.decisions
         if case .reject(let reason) = review.verdict { throw OrchestraError.rejection(reason) }
         return review
     }
@@ -261,11 +265,23 @@ struct ConversationTurn {
         var entries: [ConversationEntry] = []
         for (position, content) in reviewed.enumerated() where content != contents[position] {
             inputs[position].parts = content.parts
-            entries.append(ConversationEntry(message: inputs[position], isModelOnly: true, replacedInput: position))
+            let replacement = ConversationEntry.InputReplacement(
+                body: StoredMessage(inputs[position]), position: position, decisions: takeDecisions())
+            entries.append(.inputReplacement(replacement))
         }
-        if !entries.isEmpty { try await transcript.append(entries, step: "input \(round) changed", context) }
+        if !entries.isEmpty { try await transcript.append(entries, step: "input \(round) changed", context: context) }
         inputReview = .done
         return response
+    }
+
+    /// Runs the output middleware, and returns the message as callers may see it.
+    private mutating func reviewOutput(_ original: ChatMessage, round: Int) async throws -> ChatMessage {
+        guard !original.content.isEmpty else { return original }
+        var message = original
+        let task = ReviewTask(stage: .output, subject: MiddlewareSubject(MessageContent(message.content)))
+        message.content = try await review(task, "output \(round)").subject.content.text
+        message.citations = message.citations.mentioned(in: message.content)
+        return message
     }
 
     /// Waits for the approval of a model request, and fails the turn if it is not given.
@@ -279,89 +295,27 @@ struct ConversationTurn {
         guard answer.isApproved, answer.edited == nil else {
             let reason =
                 answer.isApproved ? "The approver edited the model request, which is not supported." : answer.rejection
-            transcript.decisions.append(
+            pendingDecisions.append(
                 MiddlewareDecision(
                     middleware: approval.middleware, stage: .modelRequest, decision: .rejected, reason: reason))
             throw OrchestraError.rejection(reason)
         }
     }
 
-    // MARK: Compaction and tools
+    // MARK: Compaction
 
     /// Summarizes the first entries for the model. The original messages remain in the transcript for people.
     private mutating func compact(before point: Int, _ discarded: TokenUsage?, _ round: Int) async throws {
         usage = usage + discarded
-        let task = ConversationTask.summary(
+        let task = SummaryTask(
             count: transcript.count, point: point, limits: conversation.limits, digest: transcript.digest,
             origin: conversation.origin)
-        let summary = try await conversation.execute(
-            task, returning: Summary.self, step: "summary \(round)", context: context)
-        usage = usage + summary.usage
-        transcript.decisions += summary.decisions
-        let entry = ConversationEntry(
-            message: .user("Summary of the earlier conversation: \(summary.text)"), usage: summary.usage + discarded,
-            summarizedCount: point)
-        try await transcript.append([entry], step: "summary \(round) kept", context)
-    }
-
-    private typealias ToolOutcome = (entry: ConversationEntry, decisions: [MiddlewareDecision], handoffTarget: String?)
-
-    /// Runs the tool calls concurrently. Every call gets a result, even if it fails.
-    private func runToolCalls(
-        _ actions: [ToolLoop.Action], plans: [ModelReply.Plan], round: Int
-    ) async throws -> [ToolOutcome] {
-        try await withThrowingTaskGroup(of: (Int, ToolOutcome).self) { [conversation, context] group in
-            for (index, action) in actions.enumerated() {
-                group.addTask {
-                    switch action {
-                    case .reject(let call, let reason):
-                        return (
-                            index,
-                            (.init(message: ChatMessage(.tool, "Error: \(reason)", toolCallID: call.id)), [], nil)
-                        )
-                    case .call(let call):
-                        let tool = ToolCallRun.stepName(of: call.name)
-                        let name = actions.count == 1 ? "\(tool) \(round)" : "\(tool) \(round).\(index + 1)"
-                        var run = ToolCallRun(
-                            conversation: conversation, call: call, plan: plans[index], name: name, context: context)
-                        var message = ChatMessage(.tool, parts: try await run.result().parts, toolCallID: call.id)
-                        message.citations = run.citations
-                        let entry = ConversationEntry(message: message, usage: run.usage, effect: plans[index].effect)
-                        return (index, (entry, run.decisions, run.handoffTarget))
-                    }
-                }
-            }
-            var results: [(Int, ToolOutcome)] = []
-            for try await result in group { results.append(result) }
-            return results.sorted { $0.0 < $1.0 }.map(\.1)
-        }
-    }
-}
-
-/// The entries that a conversation has written while it answers one message.
-private struct Transcript {
-    /// Whether the conversation has earlier messages.
-    let hasEarlierMessages: Bool
-    /// The number of entries in the conversation.
-    private(set) var count = 0
-    /// Identifies the entries that were written for this message. It is `nil` before the first.
-    private(set) var digest: String?
-    /// The decisions of middleware that are written with the next entry.
-    var decisions: [MiddlewareDecision] = []
-
-    init(hasEarlierMessages: Bool) { self.hasEarlierMessages = hasEarlierMessages }
-
-    /// Appends entries. After a reset, it also marks the entries of the abandoned attempt as discarded.
-    mutating func append(_ new: [ConversationEntry], step: String, _ context: WorkflowContext) async throws {
-        var entries = new
-        var hashed = Array((digest ?? "").utf8)
-        if !decisions.isEmpty { entries[0].decisions = exchange(&decisions, with: []) }
-        for index in entries.indices { hashed += try entries[index].offloadMessage(context).utf8 }
-        count = try await context.write(
-            entries, after: digest == nil ? nil : count,
-            behind: { [hasEarlierMessages] in hasEarlierMessages && $0.replyTo != nil },
-            void: { ConversationEntry(message: .assistant(""), failure: "", discardedRange: $0) }, step: step)
-        digest = StepRequest.digest(of: hashed)
+        let reply = try await conversation.execute(task, step: "summary \(round)", context: context)
+        usage = usage + reply.usage
+        let summary = ConversationEntry.Summary(
+            body: StoredMessage(.user("Summary of the earlier conversation: \(reply.text)")), coveredCount: point,
+            usage: reply.usage + discarded, decisions: takeDecisions() + reply.decisions)
+        try await transcript.append([.summary(summary)], step: "summary \(round) kept", context: context)
     }
 }
 

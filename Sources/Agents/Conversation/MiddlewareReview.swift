@@ -15,10 +15,8 @@ struct MiddlewareReview {
     private(set) var subject: MiddlewareSubject
     private(set) var history: [MessageContent] = []
     /// The final verdict, which is never `needsApproval`.
-    private(set) var verdict = MiddlewareOutcome.Verdict.reject(MiddlewareReview.tooManyApprovalRequests)
+    private(set) var verdict = MiddlewareOutcome.Verdict.reject(reason: MiddlewareReview.tooManyApprovalRequests)
     private(set) var decisions: [MiddlewareDecision] = []
-    /// The id of the task that accepted an approval, or `nil` if no approval was needed.
-    private(set) var approvedTask: String?
 
     /// Runs the steps.
     ///
@@ -30,14 +28,14 @@ struct MiddlewareReview {
         _ context: WorkflowContext
     ) async throws {
         var task = first
+        task.origin = conversation.origin
         var step = "review of \(name)"
         subject = task.subject
         for requests in 0...MiddlewareReview.maximumApprovalRequests {
-            let result = try await conversation.execute(
-                .review(task), returning: ReviewResult.self, step: step, context: context)
+            let result = try await conversation.execute(task, step: step, context: context)
             decisions += result.outcome.decisions
             subject = result.outcome.subject
-            if requests == 0 { history = result.history } else { approvedTask = result.task }
+            if requests == 0 { history = result.history }
             guard case .needsApproval(let approval) = result.outcome.verdict else {
                 verdict = result.outcome.verdict
                 return
@@ -47,7 +45,7 @@ struct MiddlewareReview {
                 approval, MiddlewareReview.title(of: task, conversation.activeAgent),
                 authorizes: action ?? "\(step), again", step: "approval in \(step)")
             guard answer.isApproved else {
-                verdict = .reject(answer.rejection)
+                verdict = .reject(reason: answer.rejection)
                 decisions.append(
                     MiddlewareDecision(
                         middleware: approval.middleware, stage: task.stage, decision: .rejected,
@@ -95,6 +93,8 @@ extension WorkflowContext {
 }
 
 extension Approval {
-    /// The text that explains a rejection to a model or a caller.
-    var rejection: String { ToolResultText.rejectionPrefix + (note ?? "No reason was given.") }
+    /// The approver's reason for a rejection.
+    var rejectionReason: String { note ?? "No reason was given." }
+    /// The sentences that report a rejection to a caller.
+    var rejection: String { "Rejected. \(rejectionReason)" }
 }

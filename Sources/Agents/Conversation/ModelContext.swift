@@ -38,43 +38,53 @@ struct ModelContext {
     private let question: Item?
     /// The index at which the current turn starts.
     private let turnStart: Int
-    /// Whether the messages from before the last response have changed since the model saw them.
-    private let isRewritten: Bool
 
     init(_ entries: [ConversationEntry]) {
         self.entries = entries
-        let ends = entries.indices.filter { entries[$0].replyTo != nil }
+        let ends = entries.indices.filter { entries[$0].endsTurn }
         turnStart = ends.last.map { $0 + 1 } ?? 0
         var all: [Item] = []
         for (number, end) in ends.enumerated() {
             let turn = ModelContext.items(in: entries[(number == 0 ? 0 : ends[number - 1] + 1)...end])
-            let didNextFail = ends.dropFirst(number + 1).first.map { entries[$0].failedWithoutInterruption } ?? false
-            let isOmitted =
-                entries[end].failure != nil
-                && (entries[end].omitsTurn == true || didNextFail && entries[end].failedWithoutInterruption)
+            let nextFailure = ends.dropFirst(number + 1).first.flatMap { entries[$0].asFailure }
+            let isOmitted = ModelContext.omitsTurn(endingWith: entries[end].asFailure, followedBy: nextFailure)
             all += isOmitted ? ModelContext.note(about: turn) : turn
         }
         let current = ModelContext.items(in: entries[turnStart...])
-        question = current.last { entries[$0.index].isInput == true }
-        let latest = entries.lastIndex { $0.summarizedCount != nil && $0.failure == nil }
-        summary = latest.map { entries[$0].message }
-        let covered = latest.flatMap { entries[$0].summarizedCount } ?? 0
+        question = current.last { entries[$0.index].asInput != nil }
+        var latest: ConversationEntry.Summary?
+        for case .summary(let summary) in entries { latest = summary }
+        summary = latest?.body.message
+        let covered = latest?.coveredCount ?? 0
         self.covered = covered
         items = (all + current).filter { $0.index >= covered && ($0.message.role == .tool || !$0.message.isBlank) }
-        let lastResponse = entries.lastIndex { $0.message.role == .assistant && $0.usage != nil } ?? 0
-        isRewritten = entries[lastResponse...].contains { $0.summarizedCount != nil || $0.failure != nil }
+    }
+
+    private static func omitsTurn(
+        endingWith failure: ConversationEntry.Failure?, followedBy nextFailure: ConversationEntry.Failure?
+    ) -> Bool {
+        guard let failure else { return false }
+        if failure.disclosure == .forbidden { return true }
+        guard let nextFailure else { return false }
+        return !failure.isInterruption && !nextFailure.isInterruption
     }
 
     private static func items(in turn: ArraySlice<ConversationEntry>) -> [Item] {
         var items: [Item] = []
         var inputs: [Int] = []
-        for (index, entry) in zip(turn.indices, turn) where entry.failure == nil && entry.summarizedCount == nil {
-            if let position = entry.replacedInput {
-                if position < inputs.count { items[inputs[position]].message = entry.message }
-                continue
+        for (index, entry) in zip(turn.indices, turn) {
+            switch entry {
+            case .input(let input):
+                inputs.append(items.count)
+                items.append(Item(index: index, message: input.body.message))
+            case .inputReplacement(let replacement):
+                guard replacement.position < inputs.count else { continue }
+                items[inputs[replacement.position]].message = replacement.body.message
+            case .toolRequest, .toolResult, .invalidResponse, .correction, .member, .answer:
+                if let message = entry.message { items.append(Item(index: index, message: message)) }
+            case .summary, .failure, .reset, .discarded:
+                break
             }
-            if entry.isInput == true { inputs.append(items.count) }
-            items.append(Item(index: index, message: entry.message))
         }
         return items
     }
@@ -94,15 +104,20 @@ struct ModelContext {
 
     /// The indices of the entries that ``messages`` needs.
     var usedIndices: [Int] {
-        let replacements = entries.indices.filter { $0 >= min(covered, turnStart) && entries[$0].replacedInput != nil }
+        let replacements = entries.indices.dropFirst(min(covered, turnStart)).filter { index in
+            if case .inputReplacement = entries[index] { true } else { false }
+        }
         return Set(items.map(\.index) + replacements + (question.map { [$0.index] } ?? [])).sorted()
     }
 
     /// Whether the conversation was compacted since the model's last response.
-    var wasJustCompacted: Bool { entries.last?.summarizedCount != nil }
+    var wasJustCompacted: Bool {
+        guard case .summary = entries.last else { return false }
+        return true
+    }
 
     /// The instructions and tools of the latest model request.
-    var latestSetup: ModelCall.Setup? { entries.last { $0.call?.setup != nil }?.call?.setup }
+    var latestSetup: ModelCall.Setup? { entries.lazy.compactMap(\.original.response?.call?.setup).last }
 
     /// The text of the current turn's user message.
     var input: String { question?.message.content ?? "" }
@@ -111,7 +126,7 @@ struct ModelContext {
     var used: TokenUsage? { entries[turnStart...].reduce(nil) { $0 + $1.usage } }
 
     /// Whether the previous turn failed in a way that its content may have caused.
-    var didPreviousTurnFail: Bool { turnStart > 0 && entries[turnStart - 1].omitsTurn == true }
+    var didPreviousTurnFail: Bool { turnStart > 0 && entries[turnStart - 1].asFailure?.disclosure == .forbidden }
 
     /// Whether the model has not yet responded in the current turn.
     var isAtStartOfTurn: Bool { items.last?.index == question?.index }
@@ -121,12 +136,20 @@ struct ModelContext {
     /// - Parameter bytesPerToken: The assumed size of a token in the later messages. Pass 1 to get an upper bound.
     /// - Returns: `nil` if there is no such usage, or if a handoff, a summary or a failure has changed the prompt.
     func inputTokens(bytesPerToken: Int) -> Int? {
-        guard !isRewritten, let last = entries.lastIndex(where: { $0.usage != nil && $0.message.role == .assistant }),
-            let usage = entries[last].usage,
-            !entries[last].message.toolCalls.contains(where: { $0.name.hasPrefix(AgentTool.handoffVerb) })
+        guard let last = entries.lastIndex(where: { $0.response?.usage != nil }), let usage = entries[last].usage,
+            !entries[last...].contains(where: ModelContext.changesPrompt)
         else { return nil }
         return items.filter { $0.index > last }.reduce(usage.totalTokens) {
             $0 + $1.message.promptBytes / bytesPerToken
+        }
+    }
+
+    /// Returns whether an entry changes the messages or the instructions that the model has already seen.
+    private static func changesPrompt(_ entry: ConversationEntry) -> Bool {
+        switch entry {
+        case .summary, .failure, .reset, .discarded: true
+        case .toolResult(let result): result.handoffTarget != nil
+        case .input, .inputReplacement, .toolRequest, .invalidResponse, .correction, .member, .answer: false
         }
     }
 

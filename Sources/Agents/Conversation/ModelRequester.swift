@@ -127,7 +127,7 @@ struct ModelRequester {
         else { return try await kernel.complete(request) }
         let publisher = TokenPublisher(stream, entryIndex: entryIndex, run: context.runID)
         // Listeners must not receive text that the output middleware has not seen.
-        let isHeldBack = runner.stages(among: [.output]) != nil
+        let isHeldBack = runner.hasMiddleware(for: .output)
         let response: ChatResponse
         do {
             response = try await withThrowingTaskGroup(of: Void.self) { group in
@@ -138,7 +138,7 @@ struct ModelRequester {
         } catch {
             throw ModelError.wrapping(error, in: "The model request")
         }
-        // Publish the tool calls now, because the message reaches the transcript only after the tools finish.
+        // Publish the tool calls now, so that listeners learn about them before their approval requests.
         if !response.message.toolCalls.isEmpty, response.finishReason != .length {
             var message = response.message.withoutProviderData
             if isHeldBack { message.parts = [] }
@@ -163,13 +163,13 @@ extension ModelRequester {
     /// Text that exceeds the window is read in chunks, and each request extends the summary so far. If the model cannot
     /// summarize the text for a permanent reason, the built-in summarizer does, so that the conversation continues.
     /// Text that the provider or a middleware refuses is omitted.
-    func summarize(_ conversation: ModelContext, before point: Int) async throws -> Summary {
+    func summarize(_ conversation: ModelContext, before point: Int) async throws -> SummaryTask.Reply {
         var lines = conversation.lines(before: point)[...]
         let total = lines.reduce(0) { $0 + $1.utf8.count + 1 }
         // The sizes are in bytes, and the window is in tokens. The summary may fill a sixth of it, and a chunk half.
         let maximumSize = min(max(total / 3, min(total * 2 / 3, 1_000), 200), (window ?? .max) / 2, 8_000)
         var chunkSize = min(total, window.map { $0 * TokenEstimate.bytesPerToken / 2 } ?? 1 << 20)
-        var summary = Summary(text: "")
+        var summary = SummaryTask.Reply(text: "")
         var requests = 0
         while !lines.isEmpty {
             let remaining = max(ModelRequester.maximumSummaryRequests - requests, 1)
@@ -216,7 +216,7 @@ extension ModelRequester {
 
     /// Returns the model's summary, or `nil` if a middleware has stopped the request.
     private func requestSummary(
-        of text: String, size: Int, _ used: TokenUsage?, _ summary: inout Summary
+        of text: String, size: Int, _ used: TokenUsage?, _ summary: inout SummaryTask.Reply
     ) async throws -> String? {
         let task =
             "Summarize this conversation in at most \(size / 8) words. Keep names, numbers, ids, what was agreed, and "

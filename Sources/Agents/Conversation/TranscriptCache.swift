@@ -32,7 +32,9 @@ final class TranscriptCache: Sendable {
             state.uses += 1
             var item = state.items[run] ?? Item(entries: [], bytes: 0, lastUse: 0)
             // The constant covers the entry's other fields.
-            let added = entries.dropFirst(item.entries.count).reduce(0) { $0 + $1.message.promptBytes + 500 }
+            let added = entries.dropFirst(item.entries.count).reduce(0) {
+                $0 + ($1.body?.message.promptBytes ?? 0) + 500
+            }
             if entries.count > item.entries.count { item.entries = entries }
             item.bytes = item.bytes + added
             item.lastUse = state.uses

@@ -73,41 +73,43 @@ extension Agent {
         var settings = settings
         settings.responseFormat = output?.responseFormat ?? settings.responseFormat
         settings.model = model ?? settings.model
-        let runner = AgentRunner(
+        var runner = AgentRunner(
             instructions: instructions, tools: tools, settings: settings, fallbacks: fallbacks, outputSchema: output,
-            middleware: middleware, limits: limits, budget: budget,
-            executor: toolPool == nil || toolPool == pool ? nil : "\(name).tools")
-        self.init(name, description: description, pool: pool, concurrency: concurrency) { try await runner.work($0) }
-        self.runner = runner
-        guard let toolPool, let name = runner.executor else { return }
-        var executor = Agent(
-            name, description: "Runs the tools of \(self.name).", pool: toolPool, concurrency: concurrency
-        ) {
-            try await runner.work($0)
-        }
-        executor.isExecutor = true
-        helpers = [executor]
+            middleware: middleware, limits: limits, budget: budget)
+        if let toolPool, toolPool != pool { runner.toolPool = (handler: "\(name).tools", pool: toolPool) }
+        self.init(name, description: description, pool: pool, concurrency: concurrency, behavior: .model(runner))
     }
 
-    /// The names of the agents that are registered with this agent.
-    package var helperNames: [String] { helpers.map(\.name) }
+    /// The runner for model requests and tool calls, if the agent has instructions.
+    var runner: AgentRunner? {
+        guard case .model(let runner) = behavior else { return nil }
+        return runner
+    }
 
-    /// The tools that the agent defines itself, without those of MCP servers.
+    /// Whether the agent sends model requests with instructions of its own.
+    package var hasInstructions: Bool { runner != nil }
+
+    /// The tools that the agent defines itself, without other agents and the tools of MCP servers.
     package var ownTools: [ToolDefinition] {
-        (runner?.tools ?? []).filter { $0.server == nil && $0.calledAgent == nil && $0.handoffTarget == nil }
-            .map(\.definition)
+        (runner?.tools ?? []).compactMap { tool in
+            guard case .executable = tool.kind else { return nil }
+            return tool.definition
+        }
     }
 
-    /// Returns the agent with a model that takes the place of the worker's default model. Only workflows can run it.
-    package func asHelper(using model: any ChatCompletion) -> Agent {
-        var agent = self
-        agent.isHelper = true
-        agent.run = { [run] original in
-            var context = original
-            context.kernel.chatCompletion = model
-            return try await run(context)
-        }
-        return agent
+    /// The tools that clients may call directly, without the agent's model.
+    package var publicTools: [ToolDefinition] { (runner?.tools ?? []).filter(\.isPublic).map(\.definition) }
+
+    /// Checks that no tool declares a setting in a form that would be ignored.
+    package func checkTools() throws(OrchestraError) {
+        if let error = runner?.tools.lazy.compactMap(\.declarationError).first { throw error }
+    }
+
+    /// Returns the agent with a model that takes the place of the worker's default model.
+    package func usingDefaultModel(_ model: any ChatCompletion) -> Agent {
+        guard var runner else { return self }
+        runner.defaultModel = model
+        return Agent(name, description: description, pool: pool, concurrency: concurrency, behavior: .model(runner))
     }
 
     /// The names of the MCP servers whose tools the agent uses.

@@ -1,12 +1,12 @@
 public import OrchestraCore
 public import OrchestraGrains
 public import OrchestraKernel
-package import OrchestraModels
+import OrchestraModels
 public import OrchestraWorkflows
 
-/// A named handler that workers run for workflows and conversations. It receives text and returns text.
+/// A participant in workflows and conversations that receives text and answers with text.
 ///
-/// Create an agent from a closure, or from instructions and tools for a language model.
+/// Create an agent from instructions and tools for a language model, from a closure, or from a workflow.
 ///
 /// ```swift
 /// let greeter = Agent("greeter", description: "Greets a person by name.") { context in
@@ -14,6 +14,13 @@ public import OrchestraWorkflows
 /// }
 /// ```
 public struct Agent: Sendable {
+    /// The way in which an agent answers.
+    enum Behavior: Sendable {
+        case model(AgentRunner)
+        case function(@Sendable (AgentContext) async throws -> String)
+        case workflow(WorkflowAgent)
+    }
+
     /// The name that identifies the agent in tasks. It has 1 to 100 characters from `A-Z a-z 0-9 . _ -`.
     public let name: String
     /// A description of the agent for people and models.
@@ -22,35 +29,9 @@ public struct Agent: Sendable {
     public let pool: AgentPool
     /// The maximum number of tasks of this agent that one worker runs at a time, or `nil` to use `agent.concurrency`.
     public let concurrency: Int?
-    /// Runs one task and returns its output.
-    ///
-    /// It runs again after a retryable error, as the step's `RetryPolicy` allows, and after a crash of its worker. It
-    /// must return soon after its Swift task is cancelled.
-    public internal(set) var run: @Sendable (AgentContext) async throws -> String
-    /// The runner for model requests and tool calls, or `nil` if the agent was created from a closure.
-    var runner: AgentRunner?
-    /// The type of the workflow with which the agent answers, if it has one.
-    var workflow: (any Workflow.Type)?
-    /// The agents that are registered with this one: the members of a team, or the agent that runs tools in another
-    /// pool.
-    var helpers: [Agent] = []
-    /// Whether the agent is registered only because another agent needs it.
-    var isHelper = false
+    let behavior: Behavior
     /// Distinguishes a second agent with the same name from a copy of this one.
-    let identity = UInt64.random(in: .min ... .max)
-    /// Whether the agent wraps an activity, which only workflows may run.
-    package private(set) var isActivity = false
-    /// Whether the agent only runs the tools of another agent.
-    var isExecutor = false
-    /// Whether a duplicate run costs money or has side effects. A worker holds a possibly redelivered task of such an
-    /// agent until the workflow confirms that it still needs the result.
-    package var isCostly: Bool { runner != nil || isExecutor }
-    /// Whether the agent sends model requests with instructions of its own.
-    package var hasInstructions: Bool { runner != nil }
-    /// Whether callers can have a conversation with the agent.
-    package var holdsConversations: Bool { (runner != nil || workflow != nil) && !isHelper }
-    /// The tools that clients may call directly, without the agent's model.
-    package var publicTools: [ToolDefinition] { (runner?.tools ?? []).filter(\.isPublic).map(\.definition) }
+    package let identity = UInt64.random(in: .min ... .max)
 
     /// Creates an agent from a closure.
     ///
@@ -61,30 +42,31 @@ public struct Agent: Sendable {
     ///   - pool: The pool whose workers run the agent. Start workers for a custom pool with `agent --pool`.
     ///   - concurrency: The maximum number of tasks that one worker runs at a time. The default is the setting
     ///     `agent.concurrency`, or else 4,096.
-    ///   - run: A closure that runs one task and returns its output.
+    ///   - run: A closure that runs one task and returns its output. It runs again after a retryable error, as the
+    ///     step's `RetryPolicy` allows, and after a crash of its worker. It must return soon after its Swift task is
+    ///     cancelled.
     public init(
         _ name: String, description: String = "", pool: AgentPool = .default, concurrency: Int? = nil,
         run: @escaping @Sendable (AgentContext) async throws -> String
     ) {
+        self.init(name, description: description, pool: pool, concurrency: concurrency, behavior: .function(run))
+    }
+
+    init(_ name: String, description: String, pool: AgentPool, concurrency: Int?, behavior: Behavior) {
         precondition(Agent.isValid(name), "Invalid agent name \"\(name)\". Use 1 to 100 of A-Z a-z 0-9 . _ -")
         self.name = name
         self.description = description
         self.pool = pool
         self.concurrency = concurrency.map { max($0, 1) }
-        self.run = run
+        self.behavior = behavior
     }
 
-    /// Wraps an activity, so that a worker can run it.
-    package init(_ activity: any AnyActivity) {
-        let definition = activity.definition
-        self.init(definition.name, pool: definition.pool, concurrency: definition.concurrency) { task in
-            let context = ActivityContext(
-                idempotencyKey: task.taskID, workflowID: task.workflowID, attempt: task.attempt,
-                deadline: task.deadline,
-                caller: task.caller, cluster: task.cluster, worker: task)
-            return try await definition.run(task.input, context)
+    /// Whether callers can have a conversation with the agent.
+    package var holdsConversations: Bool {
+        switch behavior {
+        case .model, .workflow: true
+        case .function: false
         }
-        isActivity = true
     }
 
     package static func isValid(_ name: String) -> Bool {
@@ -178,29 +160,6 @@ public struct AgentContext: Sendable {
 
     /// The function calls and the model that have been recorded so far.
     package var report: AgentReport { recorder.report }
-}
-
-extension [Agent] {
-    /// The routes that the workflow grain uses to schedule these agents and activities, keyed by name.
-    package var routes: [String: TaskRoute] {
-        let routes = map { agent in
-            var route = TaskRoute(pool: agent.pool, isActivity: agent.isActivity)
-            if agent.runner?.needsConversation == true || agent.workflow != nil {
-                route.workflow = { [name = agent.name] input, timeout, retry in
-                    var conversation = Conversation(with: name, input: input)
-                    if BlobReference(input) != nil {
-                        conversation.input = nil
-                        conversation.storedInput = input
-                    }
-                    conversation.timeout = timeout
-                    conversation.retry = retry
-                    return conversation
-                }
-            }
-            return (agent.name, route)
-        }
-        return Dictionary(routes) { first, _ in first }
-    }
 }
 
 extension ActivityContext {

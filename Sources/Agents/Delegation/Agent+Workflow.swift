@@ -26,21 +26,30 @@ extension Agent {
         _ name: String, description: String = "", workflow type: W.Type, helpers: [Agent] = [],
         make workflow: @escaping @Sendable (AgentRequest) async throws -> W
     ) where W.Output == String {
-        self.init(name, description: description) { context in
-            guard case .model(let task)? = ConversationTask(context) else {
-                throw OrchestraError(
-                    .invalidArgument, "The agent \"\(name)\" runs a workflow, so it must run in a conversation.",
-                    nextStep: "Deploy the same application on the silos and the workers.")
-            }
-            var request = try await context.modelContext(task.count, task.entries).request
-            request.limits = task.limits
-            let call = WorkflowCall(
-                name: W.name, version: W.version, input: try MessageCoding.text(await workflow(request)))
-            return try MessageCoding.text(ModelResult(outcome: .workflow(call)))
+        let definition = WorkflowAgent(type: type, helpers: helpers) { request in
+            WorkflowCall(name: W.name, version: W.version, input: try MessageCoding.text(await workflow(request)))
         }
-        self.workflow = type
-        self.helpers = helpers
+        self.init(name, description: description, pool: .default, concurrency: nil, behavior: .workflow(definition))
     }
+
+    /// The type of the workflow with which the agent answers, if it has one.
+    package var workflow: (any Workflow.Type)? {
+        guard case .workflow(let definition) = behavior else { return nil }
+        return definition.type
+    }
+
+    /// The agents that are registered with this one, such as the members of a team.
+    package var helpers: [Agent] {
+        guard case .workflow(let definition) = behavior else { return [] }
+        return definition.helpers
+    }
+}
+
+/// The definition of an agent that answers by running a workflow.
+struct WorkflowAgent: Sendable {
+    let type: any Workflow.Type
+    let helpers: [Agent]
+    let makeCall: @Sendable (AgentRequest) async throws -> WorkflowCall
 }
 
 /// The workflow with which an agent answers one message.
@@ -84,7 +93,7 @@ extension ModelContext {
     private static let maximumHistoryBytes = 200_000
 
     /// The current user message and the text messages before it.
-    fileprivate var request: AgentRequest {
+    var agentRequest: AgentRequest {
         var spoken = messages.filter { $0.role == .user || $0.role == .assistant && !$0.content.isEmpty }
         // After a handoff, the previous agent's messages follow the user's message.
         let position = spoken.lastIndex { $0.role == .user } ?? spoken.endIndex
@@ -104,30 +113,5 @@ extension ModelContext {
             history.append(ChatMessage(message.role, message.content, name: message.name))
         }
         return AgentRequest(input, attachments: attachments, history: history.reversed())
-    }
-}
-
-extension [Agent] {
-    /// The agents, followed by the helpers that they need. A listed agent replaces a helper with the same name.
-    package var withHelpers: [Agent] {
-        let listed = Set(filter { !$0.isHelper }.map(\.name))
-        var all = self
-        var known = Set(map(\.identity))
-        var index = 0
-        while index < all.count {
-            for var helper in all[index].helpers
-            where !listed.contains(helper.name) && known.insert(helper.identity).inserted {
-                helper.isHelper = true
-                all.append(helper)
-            }
-            index += 1
-        }
-        return all
-    }
-
-    /// Returns the workflow types that these agents run, unless `listed` already has them.
-    package func workflows(besides listed: [any Workflow.Type]) -> [any Workflow.Type] {
-        var known = Set(listed.map { ObjectIdentifier($0) })
-        return compactMap(\.workflow).filter { known.insert(ObjectIdentifier($0)).inserted }
     }
 }

@@ -29,8 +29,8 @@ final class MemberListeners {
     ///
     /// - Parameter skipped: The workflows that are not worth following, because they have ended long ago.
     func follow(_ entry: ConversationEntry, skipping skipped: Set<String> = []) async {
-        if entry.replyTo != nil { cancel() }
-        guard let member = entry.member else { return }
+        if entry.endsTurn { cancel() }
+        guard let member = entry.asMember else { return }
         switch member.stage {
         case .started(let firstEntry) where !skipped.contains(member.workflowID):
             // The listener has its own task, because it continues after this call returns.
@@ -53,7 +53,7 @@ final class MemberListeners {
                     task.cancel()
                 }
             }
-        case .started, .answered: break
+        case .started, .spoke: break
         }
     }
 }

@@ -45,11 +45,11 @@ extension AgentContext {
     /// The id of the user's message that led to the task. A conversation with an input uses its own id.
     package var messageID: String { origin.messageID ?? conversationID }
 
-    /// Returns the context of a conversation's task, whose kernel charges the agent's budget and those of its teams.
-    func working(for origin: Origin?, budget: Budget?) -> AgentContext {
+    /// Returns the context of a conversation's task, whose kernel charges the budgets of the agent's teams.
+    func working(for origin: Origin?) -> AgentContext {
         var context = self
         context.origin = origin ?? Origin()
-        context.kernel.usageLimiter.budgets = [budget].compactMap(\.self) + (origin?.budgets ?? [])
+        context.kernel.usageLimiter.budgets = origin?.budgets ?? []
         return context
     }
 }

@@ -67,12 +67,12 @@ extension WorkflowContext {
         let answer = try await executeChildWorkflow(child, step: step) { id in
             let member = ConversationEntry.Member(
                 name: agent, workflowID: id, stage: .started(firstEntry: firstEntry))
-            return isStreamed ? ConversationEntry(message: .assistant(""), member: member) : nil
+            return isStreamed ? ConversationEntry.member(member) : nil
         }
         answering?.record(answer)
-        let member = ConversationEntry.Member(name: agent, workflowID: answer.workflowID, stage: .ended)
-        _ = try await write(
-            [ConversationEntry(message: .assistant(""), usage: answer.usage, member: member)], step: "\(step) (ended)")
+        let member = ConversationEntry.Member(
+            name: agent, workflowID: answer.workflowID, stage: .ended(usage: answer.usage))
+        _ = try await write([ConversationEntry.member(member)], step: "\(step) (ended)")
         return answer
     }
 
@@ -100,9 +100,8 @@ extension WorkflowContext {
     private func add(_ original: ChatMessage, from speaker: String, workflowID: String, step: String) async throws {
         var message = original
         message.name = speaker
-        let member = ConversationEntry.Member(name: speaker, workflowID: workflowID, stage: .answered)
-        var entry = ConversationEntry(message: message, member: member)
-        _ = try entry.offloadMessage(self)
-        _ = try await write([entry], step: step)
+        let member = ConversationEntry.Member(
+            name: speaker, workflowID: workflowID, stage: .spoke(body: StoredMessage(message)))
+        _ = try await write([ConversationEntry.member(member).offloaded(self)], step: step)
     }
 }

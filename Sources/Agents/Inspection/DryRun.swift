@@ -5,13 +5,14 @@ package import OrchestraModels
 package import OrchestraWorkflows
 
 /// A task that answers a recorded message again. It sends real model requests, but never runs a tool.
-package struct DryRun: Codable, Sendable {
-    /// The name of the workflow that may send these tasks.
-    package static let workflowName = "evaluation"
+package struct DryRun: ConversationTask {
+    typealias Reply = Result
+
+    static let kind = TaskKind("dryRun")
     private static let maximumHandoffs = 10
 
     package enum Source: Codable, Sendable {
-        case given(EvaluationCase)
+        case given(evaluationCase: EvaluationCase)
         case recorded(conversation: String, turn: Int)
     }
 
@@ -43,14 +44,15 @@ package struct DryRun: Codable, Sendable {
 
     package init(_ source: Source) { self.source = source }
 
+    var origin: Origin? { Origin(budgets: budget.map { [$0] }) }
+
     /// Runs the task on a worker of an agent, and then on the workers of the agents that it hands off to.
     package func execute(on first: String, step: String, _ context: WorkflowContext) async throws -> Result {
         var task = self
         var agent = first
         for handoffs in 0...DryRun.maximumHandoffs {
             let name = handoffs == 0 ? step : "\(step), handoff \(handoffs)"
-            var result = try await Conversation(with: agent).execute(
-                .dryRun(task), returning: Result.self, step: name, context: context)
+            var result = try await Conversation(with: agent).execute(task, step: name, context: context)
             guard let target = result.handoffTarget.take() else { return result }
             // The changed instructions and model belong to the first agent.
             task.earlier = result
@@ -61,7 +63,7 @@ package struct DryRun: Codable, Sendable {
         throw OrchestraError(.agentFailed, "The agents made more than \(DryRun.maximumHandoffs) handoffs.")
     }
 
-    func run(by runner: AgentRunner, _ context: AgentContext) async throws -> Result {
+    fileprivate func run(by runner: AgentRunner, _ context: AgentContext) async throws -> Result {
         var recorded = try await load(context)
         let tools = try await runner.allTools(context)
         let history = recorded.history.take() ?? []
@@ -161,27 +163,31 @@ package struct DryRun: Codable, Sendable {
         private mutating func answer(_ action: ToolLoop.Action) async throws {
             switch action {
             case .reject(let call, let reason):
-                result.messages.append(ChatMessage(.tool, "Error: \(reason)", toolCallID: call.id))
+                result.messages.append(ToolResult.failed(reason).message(answering: call.id))
             case .call(let call):
                 let resolved = try await resolve(call)
                 result.calls.append(resolved)
-                result.messages.append(ChatMessage(.tool, resolved.result ?? "", toolCallID: call.id))
+                result.messages.append((resolved.toolResult ?? .succeeded("")).message(answering: call.id))
             }
         }
 
         /// Returns a call with the result that the recording, or the agent itself, has for it.
         private mutating func resolve(_ call: ToolCall) async throws -> EvaluationCase.Call {
-            func answered(_ text: String) -> EvaluationCase.Call { EvaluationCase.Call(call, result: text) }
-            let plan = runner.plan(forTool: call.name, arguments: call.arguments, tools: tools, context: context)
-            if let problem = plan.problem { return answered("Error: \(problem)") }
+            func answered(_ result: ToolResult) -> EvaluationCase.Call {
+                var answered = EvaluationCase.Call(call)
+                answered.toolResult = result
+                return answered
+            }
+            let plan = runner.plan(call, among: tools, context: context)
+            if case .fail(let reason) = plan.action { return answered(.failed(reason)) }
             let requested = EvaluationCase.Call(call, effect: plan.effect)
             let matches = (result.original.toolCalls ?? []).filter { $0.matches(requested) && $0.result != nil }
             let outcome = try await runMiddleware(.toolCall, MiddlewareSubject(call: call))
-            if case .respond(let text) = outcome.verdict { return answered(text) }
-            if case .reject(let reason) = outcome.verdict { return answered(ToolResultText.refusal(reason)) }
-            if let target = plan.handoffTarget {
+            if case .respond(let text) = outcome.verdict { return answered(.succeeded(MessageContent(text))) }
+            if case .reject(let reason) = outcome.verdict { return answered(.rejectedByMiddleware(reason)) }
+            if case .handOff(let target) = plan.action {
                 result.handoffTarget = result.handoffTarget ?? target
-                return answered(ToolResultText.handoff)
+                return answered(.handoff)
             }
             // A repeated call receives the recorded results in order, and then the last one again.
             let repeats = result.calls.count { $0.matches(requested) }
@@ -209,12 +215,20 @@ package struct DryRun: Codable, Sendable {
     }
 }
 
+extension AgentRunner {
+    func dryRun(_ task: DryRun, _ context: AgentContext) async throws -> DryRun.Result {
+        try await task.run(by: self, context)
+    }
+}
+
 extension EvaluationCase.Call {
     /// Returns the call with the effect that one of the tools declares for it, or unchanged if none accepts it.
     fileprivate func withEffect(among tools: [AgentTool]) -> EvaluationCase.Call {
-        guard let tool = try? tools.named(name), let decoded = try? tool.read(arguments.jsonText) else { return self }
+        guard let tool = try? tools.named(name), let decoded = try? tool.decodeCall(arguments.jsonText) else {
+            return self
+        }
         var call = self
-        call.effect = tool.reportedEffect(of: decoded)
+        call.effect = decoded.reportedEffect(ofTool: name)
         return call
     }
 }

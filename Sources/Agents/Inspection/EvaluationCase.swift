@@ -13,38 +13,66 @@ public struct EvaluationCase: Codable, Sendable, Hashable {
         public var name: String
         /// The call's arguments.
         public var arguments: JSONValue
-        /// The result that the model received, or `nil` if the call did not run.
+        /// The tool's output, or the explanation if the call has not succeeded. It is `nil` if the call did not run.
         public var result: String?
+        /// The way in which the call has ended, or `nil` if it did not run. In a dataset, the default is `succeeded` for a
+        /// call that has a result.
+        public var outcome: ToolOutcome?
         /// The call's side effect. A recording keeps it in case a later build no longer has the tool.
         package var effect: Effect?
 
-        /// Creates a call. Each parameter sets the property of the same name.
-        public init(_ name: String, arguments: JSONValue, result: String? = nil) {
+        /// Creates a call.
+        ///
+        /// - Parameters:
+        ///   - name: The tool's name.
+        ///   - arguments: The call's arguments.
+        ///   - result: The tool's output or the explanation. By default, the call did not run.
+        ///   - outcome: The way in which a call with a result has ended. The default is `succeeded`.
+        public init(_ name: String, arguments: JSONValue, result: String? = nil, outcome: ToolOutcome = .succeeded) {
             self.name = name
             self.arguments = arguments
             self.result = result
+            self.outcome = result == nil ? nil : outcome
         }
 
-        package init(_ call: ToolCall, result: String? = nil, effect: Effect? = nil) {
+        /// Creates a call that did not run.
+        package init(_ call: ToolCall, effect: Effect? = nil) {
             let text = call.arguments.isEmpty ? "{}" : call.arguments
-            self.init(call.name, arguments: (try? JSONValue(parsing: text)) ?? .string(text), result: result)
+            self.init(call.name, arguments: (try? JSONValue(parsing: text)) ?? .string(text))
             self.effect = effect
         }
 
-        /// The message of a call that failed.
-        package var errorMessage: String? { result(after: ToolResultText.errorPrefix) }
-        /// The approver's note on a call that was rejected.
-        package var rejectionNote: String? { result(after: ToolResultText.rejectionPrefix) }
+        public init(from decoder: any Decoder) throws {
+            let values = try decoder.container(keyedBy: CodingKeys.self)
+            let outcome = try values.decodeIfPresent(ToolOutcome.self, forKey: .outcome)
+            self.init(
+                try values.decode(String.self, forKey: .name),
+                arguments: try values.decode(JSONValue.self, forKey: .arguments),
+                result: try values.decodeIfPresent(String.self, forKey: .result), outcome: outcome ?? .succeeded)
+            effect = try values.decodeIfPresent(Effect.self, forKey: .effect)
+            // Only exports have effects. Those of development versions had the outcome only in the result's text.
+            guard effect == nil || result == nil || outcome != nil else {
+                throw DecodingError.dataCorruptedError(
+                    forKey: .outcome, in: values,
+                    debugDescription: "A call with an effect needs an outcome. Add one, or export the run again.")
+            }
+        }
+
+        /// The outcome together with the result, or `nil` if the call did not run.
+        var toolResult: ToolResult? {
+            get { result.map { ToolResult(outcome: outcome ?? .succeeded, content: MessageContent($0)) } }
+            set {
+                result = newValue?.content.text
+                outcome = newValue?.outcome
+            }
+        }
 
         /// Whether the call succeeded, or ended in a way that does not rule out its effect.
         package var mayHaveTakenEffect: Bool {
-            let unclear = [ToolResultText.withheldPrefix, ToolResultText.unknownOutcome, ToolResultText.interrupted]
-            return result != nil && errorMessage == nil && rejectionNote == nil
-                || unclear.contains { result(after: $0) != nil }
-        }
-
-        private func result(after prefix: String) -> String? {
-            result.flatMap { $0.hasPrefix(prefix) ? String($0.dropFirst(prefix.count)) : nil }
+            switch toolResult?.outcome {
+            case .succeeded, .interrupted, .unknown: true
+            case .failed, .rejected, nil: false
+            }
         }
 
         /// Returns whether two calls have the same tool and arguments.
@@ -88,7 +116,7 @@ extension RecordedTranscript {
     /// The turns in which a model has responded, each with its number and the agent that began it.
     package var answeredTurns: [(number: Int, agent: String)] {
         turns.enumerated().compactMap { index, range in
-            entries[range].first { $0.call != nil && $0.failure == nil }?.call.map { (index + 1, $0.agent) }
+            entries[range].lazy.compactMap(\.response?.call).first.map { (index + 1, $0.agent) }
         }
     }
 
@@ -97,56 +125,64 @@ extension RecordedTranscript {
     /// - Parameter number: The turn's number, from 1.
     package func evaluationCase(_ number: Int, of id: String) -> EvaluationCase? {
         guard number >= 1, let range = turns.dropFirst(number - 1).first,
-            let first = range.first(where: { entries[$0].call != nil && entries[$0].failure == nil }),
-            let agent = entries[first].call?.agent
+            let first = range.first(where: { entries[$0].response?.call != nil }),
+            let agent = entries[first].response?.call?.agent
         else { return nil }
         var history = ModelContext(Array(entries[..<first])).messages.map(\.withoutProviderData)
         guard let input = history.popLast() else { return nil }
-        let rest = entries[first...range.upperBound].filter { $0.failure == nil }
-        let calls = RecordedTranscript(entries: rest).toolCalls
+        let rest = RecordedTranscript(entries: Array(entries[first...range.upperBound]))
+        let calls = rest.toolCalls
         var recorded = EvaluationCase(
             id: "\(id)#\(number)", agent: agent, history: history.isEmpty ? nil : history, input: input.content,
-            expected: rest.last { $0.replyTo != nil }?.message.content, toolCalls: calls.isEmpty ? nil : calls)
+            expected: rest.lastAnswer, toolCalls: calls.isEmpty ? nil : calls)
         recorded.attachments = input.attachments.isEmpty ? nil : input.attachments
         // A called agent's tokens are left out, because an evaluation does not call it.
-        recorded.usage = rest.reduce(nil) { $0 + ($1.call == nil ? nil : $1.usage) }
-        recorded.milliseconds = rest.reduce(0) { $0 + ($1.call?.milliseconds ?? 0) }
+        let responses = rest.entries.compactMap(\.response)
+        recorded.usage = responses.reduce(nil) { $0 + $1.usage }
+        recorded.milliseconds = responses.reduce(0) { $0 + ($1.call?.milliseconds ?? 0) }
         return recorded
     }
 
     /// The user's messages, in order.
     package var inputs: [String] {
-        turns.compactMap { entries[$0].last { $0.isInput == true && $0.failure == nil }?.message.content }
+        turns.compactMap { entries[$0].compactMap(\.asInput).last?.body.message.content }
     }
 
     /// The latest answer.
-    package var lastAnswer: String? { entries.last { $0.replyTo != nil && $0.failure == nil }?.message.content }
+    package var lastAnswer: String? {
+        for case .answer(let answer) in entries.reversed() { return answer.response.body.message.content }
+        return nil
+    }
 
     /// The team members that have worked on this conversation, with the ids of their workflows.
     package var members: [(name: String, workflowID: String)] {
-        entries.compactMap(\.member).filter { $0.stage == .ended }.map { ($0.name, $0.workflowID) }
+        entries.compactMap(\.original.asMember).filter(\.hasEnded).map { ($0.name, $0.workflowID) }
     }
 
-    /// The tool calls with their results, in order.
+    /// The tool calls that have ended, with their results, in order.
     package var toolCalls: [EvaluationCase.Call] {
-        entries.indices.filter { entries[$0].failure == nil }.flatMap { index in
-            // The results follow their response in the order of its calls.
-            zip(entries[index].message.toolCalls, entries[(index + 1)...]).map {
-                EvaluationCase.Call($0, result: $1.message.content, effect: $1.effect)
-            }
+        var calls: [EvaluationCase.Call] = []
+        var unanswered: ArraySlice<ToolCall> = []
+        for entry in entries {
+            if case .toolRequest(let response) = entry { unanswered = response.body.message.toolCalls[...] }
+            guard case .toolResult(let ending) = entry, let requested = unanswered.popFirst() else { continue }
+            var call = EvaluationCase.Call(requested, effect: ending.effect)
+            call.toolResult = ending.result
+            calls.append(call)
         }
+        return calls
     }
 
     /// The responses of the model, each with the messages of its own turn that precede it.
     package var responses: [(messages: [ChatMessage], response: ChatMessage)] {
         var responses: [(messages: [ChatMessage], response: ChatMessage)] = []
-        var start: Int = 0
-        for (index, entry) in entries.enumerated() {
-            if entry.call != nil, entry.failure == nil {
-                let turn = entries[start..<index].filter { $0.summarizedCount == nil }
-                responses.append((ModelContext(turn).messages, entry.message))
+        var turn: [ConversationEntry] = []
+        for entry in entries {
+            if let response = entry.response, response.call != nil {
+                responses.append((ModelContext(turn).messages, response.body.message))
             }
-            if entry.replyTo != nil { start = index + 1 }
+            if case .summary = entry { continue }
+            turn = entry.endsTurn ? [] : turn + [entry]
         }
         return responses
     }

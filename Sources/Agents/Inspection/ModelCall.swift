@@ -48,26 +48,30 @@ package struct RecordedTranscript: Sendable {
 
     /// The model requests in order. `index` is the position of the response in the transcript.
     package var calls: [(index: Int, call: ModelCall, usage: TokenUsage?)] {
-        entries.indices.compactMap { index in entries[index].call.map { (index, $0, entries[index].usage) } }
+        entries.indices.compactMap { index in
+            guard let response = entries[index].original.response, let call = response.call else { return nil }
+            return (index, call, response.usage)
+        }
     }
 
     /// Returns the request that the entry at an index answers, or `nil` if that entry is not a response.
     ///
     /// The messages are those before the agent's middleware for model requests has run.
     package func exchange(at index: Int) -> (setup: ModelCall.Setup?, messages: [ChatMessage], response: ChatMessage)? {
-        guard entries.indices.contains(index), entries[index].call != nil else { return nil }
+        guard entries.indices.contains(index), let response = entries[index].original.response, response.call != nil
+        else { return nil }
         return (
             ModelContext(Array(entries[...index])).latestSetup, ModelContext(Array(entries[..<index])).messages,
-            entries[index].message
+            response.body.message
         )
     }
 
     /// Returns the number of the turn to which an entry belongs, from 1.
-    package func turn(of index: Int) -> Int { entries[..<index].count { $0.replyTo != nil } + 1 }
+    package func turn(of index: Int) -> Int { entries[..<index].count(where: \.endsTurn) + 1 }
 
     /// The ranges of the turns that have ended.
     var turns: [ClosedRange<Int>] {
-        let ends = entries.indices.filter { entries[$0].replyTo != nil }
+        let ends = entries.indices.filter { entries[$0].endsTurn }
         return zip([-1] + ends, ends).map { $0 + 1...$1 }
     }
 }

@@ -16,17 +16,19 @@ final class EffectCharge: Sendable {
     private let isApproved: Bool
     private let mayGiveBack = Mutex(true)
 
-    /// Creates the charge, or returns `nil` if the effect has no budget.
+    /// Creates the charge.
     ///
     /// - Parameters:
     ///   - id: Identifies the effect and its arguments, so that a retry reserves nothing more.
     ///   - isApproved: Whether a person has allowed the call to exceed the budget.
-    init?(for effect: Effect, id: String, isApproved: Bool, _ context: AgentContext) throws(OrchestraError) {
-        guard let budget = effect.budget else { return nil }
+    init(
+        _ amount: Money?, limit: ToolPolicy.SpendingLimit, id: String, isApproved: Bool, context: AgentContext
+    ) throws(OrchestraError) {
+        let budget = limit.budget
         quota = try context.cluster.acrossTenants.grain(
             Quota.self, key: budget.key(in: Tenant(owning: context.workflowID)))
         reservation = Quota.Reserve(
-            id: id, amount: max(effect.amount?.micros ?? 0, 0),
+            id: id, amount: max(amount?.micros ?? 0, 0),
             limit: isApproved ? EffectCharge.unlimited : budget.limit.micros, time: budget.period?.wholeMilliseconds,
             isOpen: true, budget: isApproved ? nil : budget.name)
         self.isApproved = isApproved

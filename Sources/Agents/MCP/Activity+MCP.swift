@@ -34,7 +34,7 @@ extension Activity {
                     nextStep: "Use a struct whose properties are the tool's parameters.")
             }
             let result = try await servers.named(server).result(
-                of: tool, arguments, metadata: [("orchestra/idempotencyKey", .string(context.idempotencyKey))],
+                of: tool, arguments, idempotencyKey: context.idempotencyKey,
                 timeout: context.deadline - .now)
             return try Self.output(from: result)
         }

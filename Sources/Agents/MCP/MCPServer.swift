@@ -10,8 +10,8 @@ package actor MCPServer {
     /// A tool as the server describes it.
     struct Tool: Sendable {
         var definition: ToolDefinition
-        /// Whether the server marks the tool as read-only or idempotent.
-        var isIdempotent: Bool
+        /// The policy that the server's annotations suggest.
+        var policy: ToolPolicy
     }
 
     private struct Session {
@@ -84,8 +84,10 @@ package actor MCPServer {
     /// - Returns: The text, images and files to send to the model.
     /// - Throws: ``ToolError`` if the server reports that the call failed, or ``OrchestraError`` with `outcomeUnknown`
     ///   if the call may have started but has no known result.
-    func call(_ tool: String, _ arguments: JSONValue, timeout time: Duration) async throws -> MessageContent {
-        let result = try await result(of: tool, arguments, timeout: time)
+    func call(
+        _ tool: String, _ arguments: JSONValue, idempotencyKey: String? = nil, timeout time: Duration
+    ) async throws -> MessageContent {
+        let result = try await result(of: tool, arguments, idempotencyKey: idempotencyKey, timeout: time)
         var parts: [String] = []
         var attachments: [Attachment] = []
         for part in result["content"]?.arrayValue ?? [] {
@@ -113,11 +115,12 @@ package actor MCPServer {
 
     /// Calls a tool and returns the server's whole result.
     ///
-    /// - Parameter metadata: Additional members of the request's `_meta` object.
+    /// - Parameter idempotencyKey: The value of `orchestra/idempotencyKey` in the request's `_meta` object.
     /// - Throws: ``ToolError`` if the server rejects the call, or ``OrchestraError`` if it cannot be reached.
     func result(
-        of tool: String, _ arguments: JSONValue, metadata: [JSONValue.Member] = [], timeout time: Duration
+        of tool: String, _ arguments: JSONValue, idempotencyKey: String?, timeout time: Duration
     ) async throws -> JSONValue {
+        let metadata: [JSONValue.Member] = idempotencyKey.map { [("orchestra/idempotencyKey", .string($0))] } ?? []
         do throws(OrchestraError) {
             return try await MCPServer.request(
                 "tools/call", parameters: [("name", .string(tool)), ("arguments", arguments)], name: tool,
@@ -235,7 +238,13 @@ extension MCPServer.Tool {
             name: name, description: json["description"]?.stringValue ?? "",
             parameters: .object(schema))
         let hints = json["annotations"]
-        isIdempotent = hints?["readOnlyHint"]?.boolValue == true || hints?["idempotentHint"]?.boolValue == true
+        if hints?["readOnlyHint"]?.boolValue == true {
+            policy = .readOnly
+        } else if hints?["idempotentHint"]?.boolValue == true {
+            policy = .idempotentPerCall
+        } else {
+            policy = .oncePerCall
+        }
     }
 }
 

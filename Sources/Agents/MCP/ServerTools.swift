@@ -1,56 +1,109 @@
-import OrchestraCore
+public import OrchestraCore
 import OrchestraModels
 import OrchestraWorkflows
 
-extension AgentTool.ServerTools {
-    /// Sorts an agent's entries so that the first entry that includes a tool is the one that applies to it.
+/// A call of an MCP server's tool, for which an application chooses a ``ToolPolicy``.
+public struct MCPToolCall: Sendable {
+    /// The tool's name on the server.
+    public let name: String
+    /// The arguments, as a JSON object.
+    public let arguments: JSONValue
+    /// The policy that the server's annotations suggest: read-only, idempotent for each call, or else once for each
+    /// call. Use it only if you trust the server.
+    public let annotatedPolicy: ToolPolicy
+}
+
+/// The entry of an agent's tools that stands for tools of one MCP server.
+struct ServerTools: Sendable {
+    var name: String
+    /// The names of the tools, or `nil` for all.
+    var only: [String]?
+    var policy: @Sendable (MCPToolCall) -> ToolPolicy
+}
+
+extension AgentTool {
+    /// Returns the tools of a Model Context Protocol (MCP) server, with the same policy for every call.
     ///
-    /// Servers keep their order. Among the entries of one server, those that name their tools come first, and then
-    /// those that require approval. An entry for all tools therefore cannot hide an approval.
-    static func inOrderOfPrecedence(_ entries: [Self]) -> [Self] {
-        func rank(_ entry: Self) -> (Int, Int, Int) {
-            let server = entries.firstIndex { $0.name == entry.name } ?? 0
-            return (server, entry.only == nil ? 1 : 0, entry.approval == nil ? 1 : 0)
-        }
-        return entries.sorted { rank($0) < rank($1) }
+    /// ```swift
+    /// .mcp("git", only: ["git_log"], policy: .readOnly)
+    /// ```
+    ///
+    /// - Parameters:
+    ///   - server: The server's name. Workers read its address or command from the setting `agent.mcp.NAME`. To pass
+    ///     one of the worker's environment variables, name it in the command, as in `TOKEN=$TOKEN server`.
+    ///   - names: The tools to include. The default is all of the server's tools. To give some tools another policy,
+    ///     list the server twice. An entry that names a tool takes precedence over an entry for all tools.
+    ///   - policy: The policy of each call.
+    public static func mcp(_ server: String, only names: [String]? = nil, policy: ToolPolicy) -> AgentTool {
+        mcp(server, only: names) { _ in policy }
     }
 
-    /// Returns the server's tools that the agent may use.
+    /// Returns the tools of an MCP server, with a policy that depends on the call.
     ///
-    /// - Throws: ``OrchestraError`` with `badConfiguration` if the server is not configured or lacks a listed tool, or
-    ///   with `unavailable` if it cannot be reached.
-    func tools(_ servers: [String: MCPServer]?) async throws(OrchestraError) -> [AgentTool] {
-        guard let servers else { return [] }
-        let server = try servers.named(name)
-        let found = try await server.tools().filter { only?.contains($0.definition.name) ?? true }
-        if let missing = only?.first(where: { name in !found.contains { $0.definition.name == name } }) {
+    /// ```swift
+    /// .mcp("shop") { call in
+    ///     guard call.name == "refund" else { return call.annotatedPolicy }
+    ///     return .once("refund", subject: call.arguments["order"]?.text ?? "")
+    ///         .requiringApproval(from: "leads", timeout: .hours(2))
+    /// }
+    /// ```
+    ///
+    /// - Parameters:
+    ///   - server: The server's name in the setting `agent.mcp.NAME`.
+    ///   - names: The tools to include. The default is all of the server's tools.
+    ///   - policy: A closure that returns the policy of a call. The model chooses the arguments, so they may be missing
+    ///     or of any type.
+    public static func mcp(
+        _ server: String, only names: [String]? = nil, policy: @escaping @Sendable (MCPToolCall) -> ToolPolicy
+    ) -> AgentTool {
+        let selection = names.map { " (\($0.joined(separator: ", ")))" } ?? ""
+        let definition = ToolDefinition(
+            name: "mcp.\(server)\(selection)", description: "", parameters: ["type": "object"])
+        return AgentTool(definition: definition, kind: .server(ServerTools(name: server, only: names, policy: policy)))
+    }
+}
+
+extension MCPServer {
+    /// Returns the tools that an agent's entries for this server include.
+    ///
+    /// - Throws: ``OrchestraError`` with `badConfiguration` if the server lacks a listed tool, or with `unavailable` if
+    ///   it cannot be reached.
+    nonisolated func tools(selectedBy entries: [ServerTools]) async throws(OrchestraError) -> [AgentTool] {
+        let available = try await tools()
+        let availableNames = available.map(\.definition.name)
+        if let missing = entries.flatMap({ $0.only ?? [] }).first(where: { !availableNames.contains($0) }) {
             throw OrchestraError(.badConfiguration, "The MCP server \"\(name)\" has no tool \"\(missing)\".")
         }
-        let names = AgentTool.ServerTools.sanitizedNames(found.map(\.definition.name))
-        return zip(found, names).map { tool, name in
+        return zip(available, ServerTools.sanitizedNames(availableNames)).compactMap { tool, shownName in
+            guard let policy = ServerTools.policy(of: tool.definition.name, among: entries) else { return nil }
             var definition = tool.definition
-            definition.name = name
-            var agentTool = AgentTool(definition: definition) { text throws(OrchestraError) in
-                let arguments: JSONValue
-                do throws(JSONParseError) {
-                    arguments = text.isEmpty ? .object([]) : try JSONValue(parsing: text)
-                } catch {
-                    throw OrchestraError(.invalidArgument, "The arguments are not valid JSON: \(error)")
-                }
-                guard arguments.objectValue != nil else {
-                    throw OrchestraError(.invalidArgument, "The arguments must be an object, not \(arguments.kind).")
-                }
-                return AgentTool.Call(
-                    approval: approval, arguments: arguments.sortingMembers.jsonText,
+            definition.name = shownName
+            let kind = AgentTool.Kind.executable { text throws(OrchestraError) in
+                let arguments = try JSONValue(toolArguments: text).sortingMembers
+                let call = MCPToolCall(name: tool.definition.name, arguments: arguments, annotatedPolicy: tool.policy)
+                return ExecutableCall(
+                    policy: policy(call), arguments: arguments.jsonText,
                     run: { context in
-                        try await server.call(
-                            tool.definition.name, arguments.sortingMembers, timeout: context.deadline - .now
-                        ).toolResult(storingAttachmentsIn: context.cluster.blobs)
-                    }, reconcile: { _ in .unknown }, isUntouchedIfUnavailable: true)
+                        try await self.call(
+                            call.name, arguments, idempotencyKey: context.idempotencyKey,
+                            timeout: context.deadline - .now)
+                    }, isUntouchedIfUnavailable: true)
             }
-            agentTool.isOnce = !tool.isIdempotent && !areIdempotent
-            return agentTool
+            return AgentTool(definition: definition, kind: kind)
         }
+    }
+}
+
+extension ServerTools {
+    /// Returns the policy that applies to a tool, or `nil` if no entry includes the tool.
+    ///
+    /// Entries that name the tool take precedence over an entry for all tools. If several name it, one that requires an
+    /// approval applies, so that another entry cannot hide the approval.
+    static func policy(of tool: String, among entries: [ServerTools]) -> (@Sendable (MCPToolCall) -> ToolPolicy)? {
+        let naming = entries.filter { $0.only?.contains(tool) == true }
+        let candidates = naming.isEmpty ? entries.filter { $0.only == nil } : naming
+        guard let first = candidates.first else { return nil }
+        return { call in candidates.lazy.map { $0.policy(call) }.first { !$0.approvals.isEmpty } ?? first.policy(call) }
     }
 
     /// Returns unique tool names that model providers accept: 1 to 64 characters from `A-Z a-z 0-9 _ -`. Providers

@@ -4,8 +4,8 @@ import Synchronization
 ///
 /// A separate `Task.sleep` for each operation would stay in memory until its deadline, even after cancellation. That
 /// could be minutes for an operation that lasts a millisecond.
-final class Deadlines: Sendable {
-    private typealias Work = Task<String, any Error>
+final class Deadlines<Output: Sendable>: Sendable {
+    private typealias Work = Task<Output, any Error>
 
     private struct State {
         var watched: [Work: ContinuousClock.Instant] = [:]
@@ -23,8 +23,8 @@ final class Deadlines: Sendable {
     /// - Throws: Any error from the operation.
     func run(
         until deadline: ContinuousClock.Instant, on executor: (any TaskExecutor)? = nil,
-        _ body: @escaping @Sendable () async throws -> String
-    ) async throws -> String? {
+        _ body: @escaping @Sendable () async throws -> Output
+    ) async throws -> Output? {
         // This task is unstructured because the timer needs a handle to cancel it. The caller awaits it and forwards
         // cancellation.
         let work = Work(executorPreference: executor) { try await body() }

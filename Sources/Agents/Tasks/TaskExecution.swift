@@ -8,10 +8,10 @@ import OrchestraWorkflows
 import Synchronization
 import Tracing
 
-/// Runs tasks with their agents and converts the outcomes to results.
+/// Runs tasks with their handlers and converts the outcomes to results.
 package struct TaskExecution: Sendable {
-    /// The agents, keyed by name.
-    package let agents: [String: Agent]
+    /// The handlers, keyed by name.
+    package let handlers: [String: TaskHandler]
     private let worker: String
     private let pool: AgentPool
     private let kernel: Kernel
@@ -21,7 +21,7 @@ package struct TaskExecution: Sendable {
     private let logger: Logger
     /// The agents that were already logged as unknown or as having an unavailable model.
     private let loggedAgents = LoggedNames()
-    private let deadlines = Deadlines()
+    private let deadlines = Deadlines<TaskOutput>()
     private let blocking: BlockingMonitor?
     private let transcripts = TranscriptCache()
     package let statistics = StatisticsRecorder()
@@ -36,21 +36,21 @@ package struct TaskExecution: Sendable {
     /// Creates an executor for tasks.
     ///
     /// - Parameters:
-    ///   - agents: The agents that can run tasks.
+    ///   - handlers: The handlers that can run tasks.
     ///   - worker: The worker's name, which appears in results.
-    ///   - pool: The pool that the agents belong to.
-    ///   - kernel: The kernel that the agents use.
+    ///   - pool: The pool that the handlers belong to.
+    ///   - kernel: The kernel that the handlers use.
     ///   - servers: The MCP servers, keyed by name.
-    ///   - cluster: The client through which agents reach grains and workflows.
+    ///   - cluster: The client through which handlers reach grains and workflows.
     ///   - blocking: The monitor that warns about tasks that block their threads.
     ///   - now: The clock against which task deadlines are checked.
     ///   - logger: The logger for task failures.
     package init(
-        _ agents: [Agent], worker: String, pool: AgentPool, kernel: Kernel, servers: [String: MCPServer]? = nil,
+        _ handlers: [TaskHandler], worker: String, pool: AgentPool, kernel: Kernel, servers: [String: MCPServer]? = nil,
         cluster: OrchestraClient, blocking: BlockingMonitor? = nil,
         now: @escaping @Sendable () -> Timestamp = { .now }, logger: Logger
     ) {
-        self.agents = Dictionary(agents.map { ($0.name, $0) }) { first, _ in first }
+        self.handlers = Dictionary(handlers.map { ($0.name, $0) }) { first, _ in first }
         self.worker = worker
         self.pool = pool
         self.kernel = kernel
@@ -65,8 +65,8 @@ package struct TaskExecution: Sendable {
     ///
     /// - Returns: The result and, if the task failed permanently, the reason.
     package func run(_ task: AgentTask) async throws(TaskAbandoned) -> (AgentResult, failure: String?) {
-        guard let agent = agents[task.agent] else { return (unknownAgentResult(task), nil) }
-        return try await run(task, by: agent)
+        guard let handler = handlers[task.agent] else { return (unknownAgentResult(task), nil) }
+        return try await run(task, by: handler)
     }
 
     /// Returns a retryable failure for a task whose agent this worker does not have. A worker of a newer version may
@@ -80,7 +80,7 @@ package struct TaskExecution: Sendable {
                 metadata: ["agent": "\(name)", "task": "\(task.taskId)"])
         }
         AgentTelemetry.recordAgent("(unknown)", outcome: "unknown", duration: .zero)
-        let names = agents.keys.sorted().joined(separator: ", ")
+        let names = handlers.keys.sorted().joined(separator: ", ")
         return result(
             task, now(),
             error: "The worker \(worker) of pool \(pool) has no agent \"\(name)\". "
@@ -92,13 +92,13 @@ package struct TaskExecution: Sendable {
     ///
     /// - Returns: The result and, if the task failed permanently, the reason.
     private func run(
-        _ task: AgentTask, by agent: Agent
+        _ task: AgentTask, by handler: TaskHandler
     ) async throws(TaskAbandoned) -> (AgentResult, failure: String?) {
         let startedAt = now()
         let timeLeft = task.deadline.duration(since: startedAt)
         guard timeLeft > .zero else {
             let late = startedAt.duration(since: task.deadline)
-            AgentTelemetry.recordAgent(agent.name, outcome: "expired", duration: .zero)
+            AgentTelemetry.recordAgent(handler.name, outcome: "expired", duration: .zero)
             // The workflow enforces the deadline itself. If it is still waiting, this worker's clock is ahead, and
             // another worker can run the task.
             let error = "According to the clock of worker \(worker), the task expired \(late) before it started."
@@ -115,7 +115,7 @@ package struct TaskExecution: Sendable {
             attempt: Int(task.attempts) + 1, kernel: kernel, deadline: deadline, caller: caller, cluster: cluster)
         context.servers = servers
         context.transcripts = transcripts
-        context.agentName = agent.name
+        context.agentName = handler.name
         context.toolHook = toolHook
         var hasFailed = true
         defer {
@@ -125,30 +125,30 @@ package struct TaskExecution: Sendable {
         }
         do {
             let output = try await withSpan(
-                "invoke_agent \(agent.name)", context: .traced(by: task.traceParent), ofKind: .consumer
+                "invoke_agent \(handler.name)", context: .traced(by: task.traceParent), ofKind: .consumer
             ) { span in
                 span.attributes[AgentTelemetry.Name.operation] = "invoke_agent"
-                span.attributes[AgentTelemetry.Name.agentName] = agent.name
+                span.attributes[AgentTelemetry.Name.agentName] = handler.name
                 span.attributes["orchestra.task.id"] = task.taskId
                 span.attributes["orchestra.worker"] = worker
-                return try await self.run(agent, context, whileNeeded: task)
+                return try await self.run(handler, context, whileNeeded: task)
             }
             hasFailed = false
-            AgentTelemetry.recordAgent(agent.name, outcome: "succeeded", duration: started.duration(to: .now))
-            if loggedAgents.remove(agent.name) {
-                logger.notice("Model is available again", metadata: ["agent": "\(agent.name)"])
+            AgentTelemetry.recordAgent(handler.name, outcome: "succeeded", duration: started.duration(to: .now))
+            if loggedAgents.remove(handler.name) {
+                logger.notice("Model is available again", metadata: ["agent": "\(handler.name)"])
             }
             return (result(task, startedAt, output: output, report: context.report), nil)
         } catch {
             hasFailed = !Task.isCancelled && !(error is TaskNotNeeded)
             guard !Task.isCancelled else { throw TaskAbandoned() }
             if error is TaskNotNeeded {
-                AgentTelemetry.recordAgent(agent.name, outcome: "cancelled", duration: started.duration(to: .now))
+                AgentTelemetry.recordAgent(handler.name, outcome: "cancelled", duration: started.duration(to: .now))
                 return (interruptedResult(task, "The workflow no longer needed the attempt."), nil)
             }
             // The workflow enforces the deadline itself, so that the step fails with the same error in every case.
             guard !(error is TaskTimedOut), ContinuousClock.now < deadline else {
-                AgentTelemetry.recordAgent(agent.name, outcome: "expired", duration: started.duration(to: .now))
+                AgentTelemetry.recordAgent(handler.name, outcome: "expired", duration: started.duration(to: .now))
                 let reason = "The task was still running at its deadline."
                 return (result(task, startedAt, report: context.report, error: reason, retryAfter: .zero), nil)
             }
@@ -158,7 +158,7 @@ package struct TaskExecution: Sendable {
                 failure.isRetriable && !task.nonRetryableErrors.contains(failure.code)
                 && (!counts || task.attemptsLeft > 1)
             let outcome = !isRetried ? "failed" : failure.isOutage ? "unavailable" : "retried"
-            AgentTelemetry.recordAgent(agent.name, outcome: outcome, duration: started.duration(to: .now))
+            AgentTelemetry.recordAgent(handler.name, outcome: outcome, duration: started.duration(to: .now))
             logFailure(failure, of: task, isRetried: isRetried)
             var result = result(
                 task, startedAt, report: context.report, error: failure.message,
@@ -183,15 +183,18 @@ package struct TaskExecution: Sendable {
         }
     }
 
-    /// Runs the agent, and cancels it at its deadline or when its workflow no longer needs the result.
+    /// Runs the handler, and cancels it at its deadline or when its workflow no longer needs the result.
     ///
-    /// - Throws: The agent's error, ``TaskTimedOut`` or ``TaskNotNeeded``.
-    private func run(_ agent: Agent, _ context: AgentContext, whileNeeded task: AgentTask) async throws -> String {
-        try await withThrowingTaskGroup(of: String?.self) { group in
+    /// - Throws: The handler's error, ``TaskTimedOut`` or ``TaskNotNeeded``.
+    private func run(_ handler: TaskHandler, _ context: AgentContext, whileNeeded task: AgentTask) async throws
+        -> TaskOutput
+    {
+        try await withThrowingTaskGroup(of: TaskOutput?.self) { group in
             defer { group.cancelAll() }
             group.addTask {
-                let output = try await deadlines.run(until: context.deadline, on: blocking?.executor(for: agent.name)) {
-                    try await agent.workWithBlobs(context)
+                let output = try await deadlines.run(until: context.deadline, on: blocking?.executor(for: handler.name))
+                {
+                    try await handler.run(TaskKind(task.kind), context: context)
                 }
                 guard let output else { throw TaskTimedOut() }
                 return output
@@ -216,27 +219,19 @@ package struct TaskExecution: Sendable {
     }
 
     private func result(
-        _ task: AgentTask, _ startedAt: Timestamp, output: String = "", report: AgentReport = AgentReport(),
+        _ task: AgentTask, _ startedAt: Timestamp, output: TaskOutput = TaskOutput(""),
+        report: AgentReport = AgentReport(),
         error: String? = nil, retryAfter: Duration? = nil
     ) -> AgentResult {
         AgentResult(
             taskId: task.taskId, workflowId: task.workflowId, agent: task.agent, worker: worker,
-            outcome: error == nil ? .succeeded : .failed, output: output,
+            outcome: error == nil ? .succeeded : .failed, output: output.text,
             functions: report.functions.map {
                 FunctionOutput(plugin: $0.plugin, function: $0.function, output: $0.output)
             },
             error: error, model: report.model, attempts: Int32(clamping: Int(task.attempts) + 1),
             startedAt: startedAt, finishedAt: now(), traceParent: task.traceParent,
-            retryAfterMilliseconds: retryAfter?.wholeMilliseconds)
-    }
-}
-
-extension Agent {
-    /// Runs a task whose input or output may be too large for a record.
-    fileprivate func workWithBlobs(_ original: AgentContext) async throws -> String {
-        var context = original
-        context.input = try await context.cluster.blobs.resolve(context.input)
-        return try await context.cluster.blobs.offload(work(context))
+            retryAfterMilliseconds: retryAfter?.wholeMilliseconds, privateOutput: output.privateText)
     }
 }
 

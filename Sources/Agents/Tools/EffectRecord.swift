@@ -1,8 +1,5 @@
-import Foundation
-import Logging
 package import OrchestraCore
 package import OrchestraGrains
-import OrchestraKernel
 package import OrchestraRecords
 import OrchestraWorkflows
 
@@ -29,18 +26,19 @@ package struct EffectRecord: ErasableGrain, Codable, BuiltInGrain {
     private var firstAttemptTime: Timestamp?
     private var firstAttemptRun: String?
     private var arguments = ""
+    /// The encoded ``ToolResult``, or a reference to it, once the effect has been applied.
     private var receipt: String?
     /// The owner id of the user for whom the effect was started.
     private var user: String?
     /// The last 10 conversations that reserved the effect. Deleting one of them erases the arguments and the result.
-    private var conversations: [String]?
+    private var conversations: [String] = []
     /// Whether the arguments and the result were deleted together with their conversation or user.
-    private var isErased: Bool?
+    private var isErased = false
 
     package init() {}
 
     package var listing: GrainListing? {
-        isErased == true ? nil : .erasable(owner: user, at: firstAttemptTime ?? Timestamp(millisecondsSinceEpoch: 0))
+        isErased ? nil : .erasable(owner: user, at: firstAttemptTime ?? Timestamp(millisecondsSinceEpoch: 0))
     }
 
     /// The period during which an idempotent effect may be retried. Receivers such as grains remember an idempotency
@@ -57,7 +55,7 @@ package struct EffectRecord: ErasableGrain, Codable, BuiltInGrain {
         ///   - run: The earlier run.
         ///   - isOld: Whether the idempotency key may have expired, so that a retry is unsafe even for an idempotent
         ///     effect.
-        case unclear(run: String?, isOld: Bool? = nil)
+        case unclear(run: String?, isOld: Bool)
         /// Another run is applying the effect.
         case underway
         case applied(receipt: String, arguments: String)
@@ -85,7 +83,7 @@ package struct EffectRecord: ErasableGrain, Codable, BuiltInGrain {
         var runner: String
         var end: Outcome
         /// The notifications to publish if this command records that the effect was applied.
-        var notifications: [NotificationEvent]?
+        var notifications: [NotificationEvent] = []
     }
 
     enum Outcome: Codable, Sendable, Hashable {
@@ -99,9 +97,9 @@ package struct EffectRecord: ErasableGrain, Codable, BuiltInGrain {
         Command(Reserve.self) { effect, reservation, turn in
             let result = effect.reserve(reservation, at: turn.now)
             if let id = reservation.conversation, effect.receipt == nil, effect.runner == reservation.runner,
-                effect.isErased != true, effect.conversations?.contains(id) != true
+                !effect.isErased, !effect.conversations.contains(id)
             {
-                effect.conversations = (effect.conversations ?? []).suffix(9) + [id]
+                effect.conversations = effect.conversations.suffix(9) + [id]
                 try turn.register(asDependentOf: id)
             }
             return result
@@ -113,19 +111,19 @@ package struct EffectRecord: ErasableGrain, Codable, BuiltInGrain {
         Command(Settle.self) { effect, settle, turn in
             guard effect.receipt == nil else { return NoReply() }
             switch settle.end {
-            case .applied where effect.isErased == true: effect.receipt = ""
+            case .applied where effect.isErased: effect.receipt = ""
             case .applied(let receipt):
                 effect.receipt = receipt
                 try turn.countReferences(toBlobsIn: effect.arguments + receipt, by: 1)
-                for notification in settle.notifications ?? [] { try turn.publish(notification) }
+                for notification in settle.notifications { try turn.publish(notification) }
             // Any run may report that the effect was applied. Only the current runner may report another outcome.
             case _ where effect.runner != settle.runner: break
             case .notApplied where effect.firstAttemptRun == settle.runner:
                 effect.runner = nil
                 effect.firstAttemptTime = nil
                 effect.arguments = ""
-                effect.conversations = nil
-                effect.isErased = nil
+                effect.conversations = []
+                effect.isErased = false
             // The runner knows only its own outcome. An earlier run may have applied the effect.
             case .notApplied, .unknown: effect.isHeld = false
             }
@@ -135,7 +133,7 @@ package struct EffectRecord: ErasableGrain, Codable, BuiltInGrain {
 
     private mutating func erase(_ source: EraseData.Source, _ turn: inout Turn) throws {
         switch source {
-        case .workflow(let id): guard conversations?.contains(id) == true else { return }
+        case .workflow(let id): guard conversations.contains(id) else { return }
         case .user(let owners): guard owners.contains(where: { $0 == user }) else { return }
         case .everything: break
         }
@@ -145,12 +143,12 @@ package struct EffectRecord: ErasableGrain, Codable, BuiltInGrain {
         arguments = ""
         receipt = receipt.map { _ in "" }
         user = nil
-        conversations = nil
+        conversations = []
         isErased = true
     }
 
     mutating func reserve(_ reservation: Reserve, at now: Timestamp) -> ReservationResult {
-        if receipt != nil, isErased == true { return .erased }
+        if receipt != nil, isErased { return .erased }
         if let receipt {
             let isVisible = reservation.user == nil || reservation.user == user
             return isVisible ? .applied(receipt: receipt, arguments: arguments) : .doneForAnotherUser
@@ -179,216 +177,12 @@ package struct EffectRecord: ErasableGrain, Codable, BuiltInGrain {
         }
         // Store the arguments only when a run starts, so that reconciliation keeps those of the earlier run.
         // A renewal must not store them again after they were erased.
-        if lastStartedRun != reservation.runner { isErased = nil }
+        if lastStartedRun != reservation.runner { isErased = false }
         lastStartedRun = reservation.runner
-        if isErased != true {
+        if !isErased {
             arguments = reservation.arguments
             user = reservation.user
         }
         return .begin
-    }
-}
-
-/// One attempt to apply an effect, which coordinates with other attempts through the effect's record.
-struct EffectRun {
-    let call: AgentTool.Call
-    let effect: Effect
-    let context: ToolContext
-    let record: GrainReference<EffectRecord>
-    /// The id of the outermost conversation.
-    var conversation: String?
-    /// The amount that the effect takes from a budget, if it has one.
-    var charge: EffectCharge?
-    var pollInterval = Duration.milliseconds(500)
-    /// The unique id of this run. The task id is not enough, because two workers can have the same task after a
-    /// rebalance.
-    let runner = UUID().uuidString
-
-    /// The number of polls without a renewal after which a waiting run takes over the reservation.
-    fileprivate static let pollsBeforeTakeover = 20
-    private static let renewalInterval = Duration.seconds(3)
-
-    /// An operator's decision about a run whose outcome could not be reconciled.
-    enum OperatorVerdict: String, Codable, Sendable {
-        case applied, notApplied
-    }
-
-    /// Applies the effect unless it was already applied, and returns its result.
-    ///
-    /// - Parameters:
-    ///   - verdict: An operator's verdict on an earlier run, if there is one.
-    ///   - run: The run that the verdict refers to, as reported by ``ToolReply/unknown(run:)``.
-    ///   - note: The operator's note, such as a booking number. It becomes part of the result.
-    /// - Throws: ``ToolError`` if this call had no effect.
-    func result(_ verdict: OperatorVerdict? = nil, of run: String? = nil, note: String? = nil) async throws -> ToolReply
-    {
-        while true {
-            switch try await reserve(undone: verdict == .notApplied ? run : nil) {
-            // The operator may have applied the effect manually, even if no worker started it.
-            case .begin where verdict == .applied, .unclear where verdict == .applied:
-                return try await recordApplied(
-                    "An operator confirmed that the action was done" + (note.map { ": \($0)" } ?? "."))
-            case .begin: return try await self.run()
-            case .unclear(let lastStartedRun, let isOld):
-                return try await reconcile(lastStartedRun, mayRepeat: isOld != true)
-            case .underway: try await Task.sleep(for: pollInterval)
-            case .erased:
-                throw ToolError("The \(effect.action) of \(effect.subject) was already done. Its details were deleted.")
-            case .doneForAnotherUser:
-                throw ToolError("The \(effect.action) of \(effect.subject) was already done for another user.")
-            case .applied(let receipt, let arguments):
-                guard arguments == call.arguments else {
-                    throw ToolError(
-                        "The \(effect.action) of \(effect.subject) was already done with other arguments: "
-                            + "\(arguments). Its result was: \(receipt)")
-                }
-                return .text(try await context.cluster.blobs.resolve(receipt))
-            }
-        }
-    }
-
-    private struct TakenOver: Error {
-        var status: EffectRecord.ReservationResult
-    }
-
-    private func reserve(undone: String? = nil) async throws(OrchestraError) -> EffectRecord.ReservationResult {
-        try await record.send(
-            EffectRecord.Reserve(
-                runner: runner, arguments: call.arguments, undone: undone,
-                user: context.caller.ownerID, conversation: conversation))
-    }
-
-    /// Runs the tool and renews the reservation until the tool returns.
-    private func hold() async throws -> String {
-        try await withThrowingTaskGroup(of: String.self) { group in
-            group.addTask { try await call.run(context) }
-            group.addTask {
-                while true {
-                    try await Task.sleep(for: EffectRun.renewalInterval)
-                    // Another run takes over if this process is paused or disconnected for too long.
-                    guard let status = try? await reserve(), status != .begin else { continue }
-                    throw TakenOver(status: status)
-                }
-            }
-            defer { group.cancelAll() }
-            return try await group.next() ?? ""
-        }
-    }
-
-    /// Reserves the effect's amount, and returns the approval that is missing if the budget cannot cover it.
-    private func chargeBudget() async throws -> ToolApproval? {
-        guard let charge else { return nil }
-        let isCovered: Bool
-        do {
-            isCovered = try await charge.reserve()
-        } catch {
-            try await settle(.notApplied)
-            throw error
-        }
-        if isCovered { return nil }
-        try await settle(.notApplied)
-        return effect.approvalBeyondBudget
-    }
-
-    private func run() async throws -> ToolReply {
-        if let approval = try await chargeBudget() {
-            return .needsApproval(approval, arguments: call.arguments, isOnce: !effect.isIdempotent)
-        }
-        let receipt: String
-        do {
-            receipt = try await hold()
-        } catch let loss as TakenOver {
-            guard case .unclear(let lastStartedRun, let isOld) = loss.status else { return try await result() }
-            // This run has the reservation again, but the effect may have been applied in the meantime.
-            return try await reconcile(lastStartedRun, mayRepeat: isOld != true)
-        } catch let rejection as ToolError {
-            try await settle(.notApplied)
-            throw rejection
-        } catch let error as OrchestraError where call.isUntouchedIfUnavailable && error.code == .unavailable {
-            try await settle(.notApplied)
-            throw error
-        } catch {
-            guard !Task.isCancelled else { throw error }
-            return try await reconcile(runner, after: error)
-        }
-        // This is outside the `do` block, because the effect was applied even if settling fails.
-        try await settle(.applied(receipt: receipt))
-        // The record has a shortened result if the blob store has failed.
-        return BlobReference.isNeeded(for: receipt) ? try await result() : .text(receipt)
-    }
-
-    /// Asks the tool whether an earlier run took effect, and then completes, retries or reports an unknown outcome.
-    ///
-    /// - Parameters:
-    ///   - run: The run whose outcome is unknown.
-    ///   - failure: The error of that run, if it is the current run.
-    ///   - mayRepeat: Whether the receiver still remembers the idempotency key.
-    private func reconcile(
-        _ run: String?, after failure: (any Error)? = nil, mayRepeat: Bool = true
-    ) async throws -> ToolReply {
-        if run != runner { charge?.keepForEarlierRun() }
-        switch try await outcome() {
-        case .applied(let receipt): return try await recordApplied(receipt)
-        case .notApplied:
-            // Reserve again, because another run may have taken over during reconciliation.
-            guard let failure else { return try await result() }
-            try await settle(.notApplied)
-            throw ToolError("The call failed and had no effect: \(failure)")
-        case .unknown:
-            let mayRepeat = mayRepeat && effect.isIdempotent
-            if mayRepeat, failure == nil { return try await result() }
-            // The receiver responded with an error, so it did not apply the effect.
-            let isRejected = mayRepeat && (failure as? OrchestraError)?.isDefiniteRejection == true
-            try await settle(isRejected ? .notApplied : .unknown)
-            // A retry of the task also retries the effect.
-            if mayRepeat, let failure { throw failure }
-            return .unknown(run: run)
-        }
-    }
-
-    private func outcome() async throws -> EffectOutcome<String> {
-        // Discard the notifications of the run that failed.
-        _ = context.notifications.take()
-        do {
-            return try await call.reconcile(context)
-        } catch {
-            // Release the reservation, so that other runs do not wait for this one.
-            try? await settle(.unknown)
-            throw error
-        }
-    }
-
-    /// Records that the effect was applied and returns the receipt. It throws if the effect had other arguments.
-    private func recordApplied(_ receipt: String) async throws -> ToolReply {
-        try await settle(.applied(receipt: receipt))
-        return try await result()
-    }
-
-    private func settle(_ end: EffectRecord.Outcome) async throws {
-        var end = end
-        let notifications = context.notifications.take()
-        if case .applied(let receipt) = end {
-            do {
-                end = .applied(receipt: try await context.cluster.blobs.offload(receipt))
-            } catch {
-                // The effect has been applied, so it must be recorded even if its result cannot be stored.
-                context.kernel.logger.warning(
-                    "Truncated the result of a tool, because it could not be stored", metadata: ["error": "\(error)"])
-                let note = "The call succeeded, but its result could not be stored. It begins: "
-                end = .applied(receipt: note + receipt.truncated(toBytes: 10_000))
-            }
-        }
-        let settle = EffectRecord.Settle(
-            runner: runner, end: end, notifications: notifications.isEmpty ? nil : notifications)
-        // Settle the budget first, because the next run of this effect has the same reservation id.
-        await charge?.settle(end)
-        _ = try await record.send(settle, timeout: .seconds(30))
-    }
-}
-
-extension OrchestraError {
-    /// Whether the error is a definite rejection by the receiver. Otherwise the request may have taken effect.
-    package var isDefiniteRejection: Bool {
-        ![.unavailable, .overloaded, .outcomeUnknown, .deadlineExceeded].contains(code)
     }
 }

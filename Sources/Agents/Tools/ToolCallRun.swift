@@ -3,192 +3,218 @@ import OrchestraKernel
 import OrchestraModels
 import OrchestraWorkflows
 
-/// The steps of one tool call: its middleware, its approval, its execution, and the requests to an operator if its
-/// outcome is unknown.
+/// The steps of one tool call in a workflow: its middleware, its approvals, its execution, and the requests to a person
+/// if its outcome is unknown.
 struct ToolCallRun {
     /// The prefixes of the conversation's own step names. A tool may have the same name, so its steps need another
     /// prefix.
-    private static let reservedStepPrefixes: Set<String> = ["model", "round", "summary", "plan", "input", "output"]
+    private static let reservedStepPrefixes: Set<String> = [
+        "model", "response", "round", "summary", "plan", "input", "output",
+    ]
+    /// The group that resolves an unknown outcome if no group has approved the call.
+    private static let defaultResolvers = "operators"
+    private static let resolutionTimeout = Duration.days(7)
 
     static func stepName(of tool: String) -> String { reservedStepPrefixes.contains(tool) ? "tool \(tool)" : tool }
 
     /// The tokens that a called agent has used.
     private(set) var usage: TokenUsage?
-    /// The passages that the result offers to the model.
-    private(set) var citations: [Citation] = []
     private(set) var decisions: [MiddlewareDecision] = []
     /// The agent that continues the conversation, if the call is a handoff and was allowed.
     private(set) var handoffTarget: String?
 
     private let conversation: Conversation
-    private let plan: ModelReply.Plan
+    private let plan: ToolPlan
     private let context: WorkflowContext
-    private let callID: String
     /// The name of the first step that runs the tool.
-    private let name: String
-    private var task: ToolTask
-    /// Whether the call must not be repeated while the outcome of an earlier run is unknown.
-    private var isOnce: Bool
+    private let firstStep: String
+    /// The call, with the arguments as middleware and approvers have changed them.
+    private var call: ToolCall
 
-    init(
-        conversation: Conversation, call: ToolCall, plan: ModelReply.Plan, name: String,
-        context: WorkflowContext
-    ) {
+    init(conversation: Conversation, call: ToolCall, plan: ToolPlan, step: String, context: WorkflowContext) {
         self.conversation = conversation
+        self.call = ToolCall(id: call.id, name: call.name, arguments: call.arguments)
         self.plan = plan
         self.context = context
-        callID = call.id
-        self.name = name
-        task = ToolTask(
-            name: call.name, arguments: plan.arguments ?? call.arguments, id: plan.task.map { "\($0)/\(name)" },
-            origin: conversation.origin)
-        isOnce = plan.isOnce == true
+        firstStep = step
     }
 
-    private var call: ToolCall { ToolCall(id: callID, name: task.name, arguments: task.arguments) }
-
-    /// Runs the call and returns the content that the model receives. A failure is returned as text.
-    mutating func result() async throws -> MessageContent {
-        if let problem = plan.problem { return "Error: \(problem)" }
+    /// Runs the call.
+    ///
+    /// - Throws: Only the errors that stop a workflow's steps, such as a cancellation or an interruption.
+    mutating func result() async throws -> ToolResult {
         do {
-            if let replacement = try await reviewCall(before: name) { return replacement }
-            if let target = plan.handoffTarget {
+            switch plan.action {
+            case .fail(let reason):
+                return .failed(reason)
+            case .handOff(let target):
+                if let replacement = try await reviewCall(before: firstStep) { return replacement }
                 handoffTarget = target
-                return MessageContent(ToolResultText.handoff)
+                return .handoff
+            case .callSubagent(let name, let limits):
+                if let replacement = try await reviewCall(before: firstStep) { return replacement }
+                let answer = try await ask(name, limits: limits)
+                return try await review(answer)
+            case .execute(let execution):
+                if let approval = execution.approval { call.arguments = approval.arguments }
+                let plannedArguments = call.arguments
+                if let replacement = try await reviewCall(before: firstStep) { return replacement }
+                let result = try await execute(execution, plannedArguments: plannedArguments)
+                return try await review(result)
             }
-            let content = if let agent = plan.calledAgent { try await ask(agent) } else { try await runTool() }
-            return try await reviewResult(content)
         } catch let error as OrchestraError {
-            return "Error: \(error.message)"
+            return .failed(error.message)
         }
     }
 
+    // MARK: Middleware
+
     /// Runs the middleware for tool calls, and returns the result if the tool must not run.
-    private mutating func reviewCall(before step: String) async throws -> MessageContent? {
-        guard plan.reviews?.contains(.toolCall) == true else { return nil }
+    private mutating func reviewCall(before step: String) async throws -> ToolResult? {
+        guard plan.reviews.contains(.toolCall) else { return nil }
         let review = try await MiddlewareReview(
             ReviewTask(stage: .toolCall, subject: MiddlewareSubject(call: call)), name: step, authorizes: step,
             of: conversation, context)
         decisions += review.decisions
-        task.arguments = review.subject.call.arguments
-        // An approval allows one execution, even if the task is delivered again after a crash.
-        if let approved = review.approvedTask {
-            task.id = task.id ?? approved
-            isOnce = true
-        }
+        call.arguments = review.subject.call.arguments
         switch review.verdict {
         case .proceed: return nil
-        case .respond(let text): return MessageContent(text)
-        case .reject(let reason): return MessageContent(ToolResultText.refusal(reason))
-        case .needsApproval: return "Error: The call was not approved."
+        case .respond(let text): return .succeeded(MessageContent(text))
+        case .reject(let reason): return .rejectedByMiddleware(reason)
+        case .needsApproval: return .rejected("The call was not approved.")
         }
     }
 
-    private mutating func reviewResult(_ content: MessageContent) async throws -> MessageContent {
-        guard plan.reviews?.contains(.toolResult) == true else { return content }
+    /// Runs the middleware for tool results. It can change or withhold the content, but not the outcome.
+    private mutating func review(_ original: ToolResult) async throws -> ToolResult {
+        guard plan.reviews.contains(.toolResult) else { return original }
+        var result = original
         let reason: String
         do {
             let review = try await MiddlewareReview(
-                ReviewTask(stage: .toolResult, subject: MiddlewareSubject(content, call: call)),
-                name: "the result of \(name)", of: conversation, context)
+                ReviewTask(stage: .toolResult, subject: MiddlewareSubject(result.content, call: call)),
+                name: "the result of \(firstStep)", of: conversation, context)
             decisions += review.decisions
-            guard case .reject(let text) = review.verdict else { return review.subject.content }
+            guard case .reject(let text) = review.verdict else {
+                result.content = review.subject.content
+                return result
+            }
             reason = text
         } catch let error as OrchestraError {
             reason = error.message
         }
-        citations = []
-        // The model must not conclude that the call had no effect.
-        return MessageContent(ToolResultText.withheldPrefix + reason)
+        result.content = "The call has ended, but its result was withheld. \(reason)"
+        result.citations = []
+        return result
     }
+
+    // MARK: Running
 
     /// Calls another agent as a tool. That agent answers in a separate conversation.
-    private mutating func ask(_ agent: String) async throws -> MessageContent {
-        let request = try MessageCoding.decode(AgentTool.AgentInput.self, from: Bytes(task.arguments.utf8))
-        let answer = try await context.executeChildWorkflow(
-            SubagentCall(
-                agent: agent, request: AgentRequest(request.input, limits: plan.share),
-                origin: (conversation.origin ?? Origin()).child()), step: name)
+    private mutating func ask(_ agent: String, limits: AgentLimits?) async throws -> ToolResult {
+        let arguments = try MessageCoding.decode(AgentTool.SubagentArguments.self, from: Bytes(call.arguments.utf8))
+        let child = SubagentCall(
+            agent: agent, request: AgentRequest(arguments.input, limits: limits),
+            origin: (conversation.origin ?? Origin()).child())
+        let answer = try await context.executeChildWorkflow(child, step: firstStep)
         usage = answer.usage
-        citations = answer.citations
-        return MessageContent(answer.isFailure ? "Error: \(answer.text)" : answer.text)
+        if answer.isFailure { return .failed(answer.text) }
+        return .succeeded(MessageContent(answer.text), citations: answer.citations)
     }
 
-    private mutating func runTool() async throws -> MessageContent {
-        // If a middleware has changed the arguments, the worker determines which approval they need.
-        var required = task.arguments == plan.arguments ? plan.approval : nil
-        var step = name
-        var requests = 0
+    /// Sends tasks to a worker until the call has ended.
+    ///
+    /// - Parameter plannedArguments: The arguments for which the plan was made. For other arguments, only the worker
+    ///   knows the policy.
+    private mutating func execute(_ execution: ToolPlan.Execution, plannedArguments: String) async throws -> ToolResult
+    {
+        var task = ToolTask(
+            name: call.name, callID: "\(execution.plannedBy)/\(firstStep)", arguments: call.arguments,
+            origin: conversation.origin)
+        var pendingApproval = call.arguments == plannedArguments ? execution.approval : nil
+        var approvalCount = 0
+        var step = firstStep
         while true {
-            if let policy = required {
-                requests += 1
-                guard requests <= MiddlewareReview.maximumApprovalRequests else {
-                    return "Error: The approvers did not agree on the arguments."
+            if let approval = pendingApproval.take() {
+                approvalCount += 1
+                guard approvalCount <= MiddlewareReview.maximumApprovalRequests else {
+                    return .rejected("The approvers did not agree on the arguments.")
                 }
-                let answer = try await context.requestApproval(
-                    "Allow \(conversation.activeAgent) to call \(task.name)?" + (policy.reason.map { " \($0)" } ?? ""),
-                    details: task.arguments,
-                    approvers: policy.approvers, timeout: policy.timeout, onTimeout: policy.onTimeout,
-                    rule: policy.rule,
-                    authorizes: step, tool: "\(conversation.activeAgent)/\(task.name)", step: "approval of \(step)")
-                guard answer.isApproved else { return MessageContent(answer.rejection) }
-                task.arguments = answer.edited ?? task.arguments
-                // A call can need two approvals: its own, and one for exceeding a budget.
-                let earlier = task.grant.flatMap {
-                    $0.arguments.hasSameBytes(as: task.arguments) ? [$0.policy] + ($0.earlier ?? []) : nil
-                }
-                task.grant = ApprovalGrant(tool: task.name, arguments: task.arguments, policy: policy, earlier: earlier)
-                required = nil
-                // An edit must not be a way around the middleware.
-                if answer.edited != nil, let replacement = try await reviewCall(before: "\(step), edited") {
-                    return replacement
-                }
+                if let replacement = try await request(approval, for: &task, before: step) { return replacement }
             }
-            switch try await run(step: step) {
-            case .text(let text): return MessageContent(toolResult: text)
-            case .annotated(let text, let notifications, let offered):
+            // If the policy is not known here, assume the strictest one.
+            let kind = task.arguments == plannedArguments ? execution.kind : .once
+            switch try await send(task, to: execution.handler, kind: kind, step: step) {
+            case .ended(let result, let notifications):
                 if !notifications.isEmpty { try await context.publish(notifications, step: "notifications of \(step)") }
-                citations = offered
-                return MessageContent(toolResult: text)
-            case .needsApproval(let policy, let arguments, let once):
-                required = policy
-                task.arguments = arguments
-                isOnce = once || task.id != nil
-            case .paused(let pausedTask):
-                // Reuse the id of the task that the approval authorized, so that the tool runs at most once.
-                if task.grant != nil { task.id = task.id ?? pausedTask }
+                return result
+            case .needsApproval(let approval):
+                pendingApproval = approval
+            case .paused:
                 try await context.waitUntilResumed(task.name, step: "pause of \(step)")
-            case .unknown(let run):
-                let answer = try await askForOutcome(step: step)
-                guard !answer.isTimedOut else {
-                    return MessageContent(ToolResultText.unknownOutcome)
-                }
-                task.verdict = answer.isApproved ? .applied : .notApplied
-                task.run = run
-                task.note = answer.note
+            case .unknown(let run, let error):
+                let answer = try await requestResolution(of: task, error: error, step: step)
+                guard let choice = answer.resolution else { return .unknown("No operator resolved it in time.") }
+                task.resolution = ToolTask.Resolution(choice: choice, run: run, note: answer.note)
             }
             step += ", again"
         }
     }
 
-    /// Sends one attempt to a worker. If the step of a call that must not be repeated fails, the call's outcome is
-    /// unknown.
-    private func run(step: String) async throws -> ToolReply {
+    /// Waits for an approval and adds it to the task.
+    ///
+    /// - Returns: The call's result if the tool must not run.
+    private mutating func request(
+        _ approval: PendingApproval, for task: inout ToolTask, before step: String
+    ) async throws -> ToolResult? {
+        let requirement = approval.requirement
+        let question = "Allow \(conversation.activeAgent) to call \(task.name)?"
+        let content = ApprovalContent(
+            title: [question, requirement.reason].compactMap(\.self).joined(separator: " "),
+            details: approval.arguments, tool: "\(conversation.activeAgent)/\(task.name)")
+        let answer = try await context.requestApproval(
+            content, approvers: requirement.approvers, timeout: requirement.timeout, onTimeout: requirement.onTimeout,
+            rule: requirement.rule, authorizes: step, step: "approval of \(step)")
+        guard answer.isApproved else { return .rejected(answer.rejectionReason) }
+        call.arguments = answer.edited ?? call.arguments
+        task.setArguments(call.arguments)
+        task.approvals.append(requirement)
+        guard answer.edited != nil else { return nil }
+        // An edit must not be a way around the middleware.
+        if let replacement = try await reviewCall(before: "\(step), edited") { return replacement }
+        task.setArguments(call.arguments)
+        return nil
+    }
+
+    /// Sends one task to a worker. If its step fails, a call with a side effect may still have taken effect.
+    private func send(
+        _ task: ToolTask, to handler: String?, kind: ToolPolicy.Kind, step: String
+    ) async throws -> ToolTask.Reply {
         do {
-            return try await conversation.execute(
-                .tool(task), returning: ToolReply.self, of: plan.executor, step: step, context: context)
-        } catch let error as OrchestraError where isOnce && [.stepTimedOut, .agentFailed].contains(error.code) {
-            return .unknown(run: nil)
+            return try await conversation.execute(task, on: handler, step: step, context: context)
+        } catch let error as OrchestraError where [.stepTimedOut, .agentFailed].contains(error.code) {
+            // The worker would only have recorded the person's answer, so asking again would not help.
+            if let resolution = task.resolution, resolution.choice == .failed {
+                return .ended(result: resolution.failure)
+            }
+            switch kind {
+            case .readOnly: return .ended(result: .failed(error.message))
+            case .idempotent: return .ended(result: .unknown(error.message))
+            case .once: return .unknown(run: nil, error: error.message)
+            }
         }
     }
 
-    /// Asks the call's approvers, or else the group `operators`, whether the call took effect.
-    private func askForOutcome(step: String) async throws -> Approval {
-        let policy = task.grant.flatMap { $0.policy.rule == .requesterOnly ? nil : $0.policy }
+    /// Asks the group that last approved the call, or else the operators, what became of it.
+    private func requestResolution(of task: ToolTask, error: String, step: String) async throws -> Approval {
+        let requirement = task.approvals.last { $0.rule != .requesterOnly }
+        var content = ApprovalContent(
+            title: "It is unknown whether this was done: \(task.name).", details: task.arguments)
+        content.error = error.truncated(toBytes: 2_000)
         return try await context.requestApproval(
-            "It is unknown whether this was done: \(task.name). Approve if it took effect, or reject to run it again.",
-            details: task.arguments, approvers: policy?.approvers ?? "operators", timeout: .days(7), onTimeout: .reject,
-            rule: policy?.rule == .requesterMayApprove ? .requesterMayApprove : .othersOnly,
+            content, approvers: requirement?.approvers ?? ToolCallRun.defaultResolvers,
+            timeout: ToolCallRun.resolutionTimeout, onTimeout: .reject,
+            rule: requirement?.rule == .requesterMayApprove ? .requesterMayApprove : .othersOnly,
             authorizes: "\(step), again", step: "outcome of \(step)")
     }
 }

@@ -5,12 +5,11 @@ import Synchronization
 
 extension ToolContext {
     /// The worker's prompts and models. Its requests are charged to the budgets of the agent and its team.
-    public var kernel: Kernel { task?.kernel ?? Kernel() }
+    public var kernel: Kernel { task.kernel }
 
     /// Offers a passage that the model may cite. Put the citation's `marker` next to the passage in the tool's result.
     ///
-    /// An answer that contains the marker carries the citation. A tool with an ``Effect`` or an approval cannot offer
-    /// citations.
+    /// An answer that contains the marker carries the citation.
     ///
     /// - Parameter citation: The passage's source. A tool call can add up to 100 citations, and the rest are
     ///   ignored.

@@ -5,7 +5,7 @@ import Synchronization
 extension ToolContext {
     /// Publishes a notification in the transaction that records the tool's result.
     ///
-    /// If the tool throws an error or its worker crashes, the notification is discarded. A tool with an ``Effect``
+    /// If the tool throws an error or its worker crashes, the notification is discarded. A tool with a side effect
     /// publishes it once for each effect. Call this method in `reconcile` too, if a recovered effect needs the
     /// notification.
     ///

@@ -27,7 +27,7 @@ import Synchronization
 /// ``TaskLeases`` keep it from repeating a task that another worker is still running.
 package final class AgentWorker: Service {
     private let configuration: AgentWorkerConfiguration
-    private let agents: [Agent]
+    private let handlers: [TaskHandler]
     private let codec: RecordCodec
     private let logger: Logger
     private let membership = Mutex(GroupMembership.outside)
@@ -36,20 +36,20 @@ package final class AgentWorker: Service {
     ///
     /// - Parameters:
     ///   - configuration: The worker's settings.
-    ///   - agents: One or more agents with unique names.
+    ///   - handlers: One or more task handlers with unique names.
     ///   - codec: The codec for records. The worker registers the schemas that it needs.
     ///   - logger: The worker's logger.
-    /// - Throws: ``OrchestraError`` with `badConfiguration` if the configuration is invalid, for example if `agents` is
+    /// - Throws: ``OrchestraError`` with `badConfiguration` if the configuration is invalid, for example if `handlers` is
     ///   empty or repeats a name.
     package init(
-        _ configuration: AgentWorkerConfiguration, agents: [Agent], codec: RecordCodec, logger: Logger
+        _ configuration: AgentWorkerConfiguration, handlers: [TaskHandler], codec: RecordCodec, logger: Logger
     ) throws(OrchestraError) {
-        self.agents = agents
-        guard !agents.isEmpty, Set(agents.map(\.name)).count == agents.count else {
+        self.handlers = handlers
+        guard !handlers.isEmpty, Set(handlers.map(\.name)).count == handlers.count else {
             throw OrchestraError(
                 .badConfiguration,
-                "The worker's list of agents is invalid: [\(agents.map(\.name).joined(separator: ", "))].",
-                nextStep: "Provide at least one agent, and give each agent a unique name.")
+                "The worker's list of task handlers is invalid: [\(handlers.map(\.name).joined(separator: ", "))].",
+                nextStep: "Provide at least one agent or activity, and give each a unique name.")
         }
         self.configuration = configuration
         self.codec = codec
@@ -76,13 +76,13 @@ package final class AgentWorker: Service {
             configuration, codec: codec, resultPartitions: counts[configuration.resultsTopic] ?? 1,
             letterPartitions: counts[configuration.deadLettersTopic] ?? 1, logger: logger)
         let execution = TaskExecution(
-            agents, worker: configuration.nodeID, pool: configuration.pool, kernel: configuration.kernel,
+            handlers, worker: configuration.nodeID, pool: configuration.pool, kernel: configuration.kernel,
             servers: configuration.servers,
-            cluster: configuration.cluster, blocking: BlockingMonitor(agents: agents.map(\.name), logger: logger),
+            cluster: configuration.cluster, blocking: BlockingMonitor(agents: handlers.map(\.name), logger: logger),
             logger: logger)
         let runner = TaskRunner(
             configuration: configuration, execution: execution, codec: codec, writer: writer,
-            metrics: WorkerMetrics(pool: configuration.pool, agents: agents.map(\.name)), logger: logger)
+            metrics: WorkerMetrics(pool: configuration.pool, agents: handlers.map(\.name)), logger: logger)
         let member = PoolMember(runner, configuration: configuration, logger: logger) { [self] membership in
             self.membership.withLock { $0 = membership }
         }

@@ -86,7 +86,8 @@ package struct AgentWorkerConfiguration: Sendable {
     /// Returns the maximum number of concurrent tasks of an agent or activity.
     ///
     /// - Parameter configured: The value of ``concurrency``.
-    package static func concurrency(of agent: Agent, configured: Int?) -> Int {
-        agent.concurrency ?? configured ?? (agent.isActivity ? defaultActivityConcurrency : defaultConcurrency)
+    package static func concurrency(of handler: TaskHandler, configured: Int?) -> Int {
+        handler.concurrency ?? configured
+            ?? (handler.source == .activity ? defaultActivityConcurrency : defaultConcurrency)
     }
 }

@@ -47,7 +47,7 @@ final class PoolMember: Sendable {
         growth = PartitionGrowth(configuration, logger: logger)
         dispatcher = TaskDispatcher(
             limits: configuration.limits,
-            agents: runner.execution.agents.mapValues {
+            agents: runner.execution.handlers.mapValues {
                 AgentWorkerConfiguration.concurrency(of: $0, configured: configuration.concurrency)
             })
     }

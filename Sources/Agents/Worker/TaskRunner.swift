@@ -175,7 +175,7 @@ struct TaskRunner: Sendable {
 
     /// Whether a task must wait while its workflow cannot be reached. For a cheap task, a duplicate run is better than
     /// a delay.
-    private func isCostly(_ task: AgentTask) -> Bool { execution.agents[task.agent]?.isCostly == true }
+    private func isCostly(_ task: AgentTask) -> Bool { execution.handlers[task.agent]?.isCostly == true }
 
     private func deadLetter(_ record: ConsumedRecord, code: String, reason: String, attempts: Int32) -> DeadLetter {
         DeadLetter(record, code: code, reason: reason, attempts: attempts, node: configuration.nodeID)

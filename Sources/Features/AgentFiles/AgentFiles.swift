@@ -17,10 +17,12 @@ package enum AgentFiles {
     ///
     /// - Parameters:
     ///   - folder: The path of the folder.
-    ///   - existing: The application's other agents and activities. A file may refer to them, but not reuse their
-    ///     names.
+    ///   - existing: The application's other agents. A file may refer to them, but not reuse their names.
+    ///   - takenNames: Further names that a file must not use, such as those of activities.
     /// - Throws: ``OrchestraError`` with `badConfiguration`. The message starts with the file and the line.
-    package static func load(from folder: String, alongside existing: [Agent]) throws(OrchestraError) -> [Agent] {
+    package static func load(from folder: String, alongside existing: [Agent], takenNames: Set<String> = [])
+        throws(OrchestraError) -> [Agent]
+    {
         var isDirectory: ObjCBool = false
         guard FileManager.default.fileExists(atPath: folder, isDirectory: &isDirectory), isDirectory.boolValue else {
             return []
@@ -41,21 +43,24 @@ package enum AgentFiles {
                 ?? OrchestraError(
                     .badConfiguration, "Cannot read the files in \(folder): \(error.localizedDescription)")
         }
-        return try agents(in: files, alongside: existing)
+        return try agents(in: files, alongside: existing, takenNames: takenNames)
     }
 
-    static func agents(in files: [(path: String, text: String)], alongside existing: [Agent]) throws(OrchestraError)
+    static func agents(
+        in files: [(path: String, text: String)], alongside existing: [Agent], takenNames: Set<String> = []
+    ) throws(OrchestraError)
         -> [Agent]
     {
         // A team's helpers are its members, and internal agents such as `NAME.rules`.
-        let internalNames = Set(existing.flatMap { team in team.helperNames.filter { $0.hasPrefix("\(team.name).") } })
+        let internalNames = Set(
+            existing.flatMap { team in team.helpers.map(\.name).filter { $0.hasPrefix("\(team.name).") } })
         // Read all names first, because a file can refer to an agent in a later file.
         var descriptions = Dictionary(
-            existing.filter { !$0.isActivity && !internalNames.contains($0.name) }.map { ($0.name, $0.description) }
+            existing.filter { !internalNames.contains($0.name) }.map { ($0.name, $0.description) }
         ) {
             first, _ in first
         }
-        var names: Set<String> = Set(existing.map(\.name))
+        var names = takenNames.union(existing.map(\.name))
         var definitions: [(name: String, root: YAMLValue)] = []
         for (path, text) in files {
             let root = try YAMLValue(parsing: text, path: path)
@@ -95,11 +100,8 @@ package enum AgentFiles {
 
     private static func tool(_ entry: YAMLValue, among agents: [String: String]) throws(OrchestraError) -> AgentTool {
         if let server = entry["mcp"] {
-            try entry.checkKeys(["mcp", "only", "approval", "idempotent"])
-            let approval: ToolApproval? = if let value = entry["approval"] { try approval(value) } else { nil }
-            return .mcp(
-                try server.text(), only: try entry["only"]?.texts(), approval: approval,
-                areIdempotent: try entry["idempotent"]?.boolean() ?? false)
+            try entry.checkKeys(["mcp", "only", "effect", "idempotent", "approval"])
+            return .mcp(try server.text(), only: try entry["only"]?.texts(), policy: try policy(of: entry))
         }
         if let collection = entry["knowledge"] {
             try entry.checkKeys(["knowledge", "description", "filters", "matching", "limit", "mode", "shared"])
@@ -129,8 +131,23 @@ package enum AgentFiles {
         return kind == "agent" ? .agent(name, description: description) : .handoff(to: name, description: description)
     }
 
-    /// Reads `confirm`, the name of a group, or a mapping with `approvers` and `timeout`.
-    private static func approval(_ value: YAMLValue) throws(OrchestraError) -> ToolApproval {
+    /// Reads the policy of an MCP server's tools.
+    private static func policy(of entry: YAMLValue) throws(OrchestraError) -> @Sendable (MCPToolCall) -> ToolPolicy {
+        if let shorthand = entry["idempotent"], entry["effect"] != nil {
+            throw shorthand.problem(
+                "The keys \"idempotent\" and \"effect\" cannot be combined.", "Keep only \"effect\".")
+        }
+        var stated = try entry["effect"]?.choice([
+            ("readOnly", ToolPolicy.readOnly), ("idempotent", .idempotentPerCall), ("once", .oncePerCall),
+        ])
+        if try entry["idempotent"]?.boolean() == true { stated = .idempotentPerCall }
+        // A tool that needs an approval is assumed to have a side effect, whatever its server claims.
+        if let approval = entry["approval"] { stated = try requiring(approval, in: stated ?? .oncePerCall) }
+        return { [stated] call in stated ?? call.annotatedPolicy }
+    }
+
+    /// Adds an approval, which is `confirm`, the name of a group, or a mapping with `approvers` and `timeout`.
+    private static func requiring(_ value: YAMLValue, in policy: ToolPolicy) throws(OrchestraError) -> ToolPolicy {
         if value.isMapping { try value.checkKeys(["approvers", "timeout"]) }
         let field = value.isMapping ? try value.required("approvers") : value
         let group = try field.text()
@@ -139,7 +156,8 @@ package enum AgentFiles {
             throw field.problem(
                 "\"\(group)\" does not say who approves.", "Write the name of a group, or \"confirm\" to ask the user.")
         }
-        return group == "confirm" ? .confirmation(timeout: timeout) : .required(approvers: group, timeout: timeout)
+        if group == "confirm" { return policy.requiringConfirmation(timeout: timeout) }
+        return policy.requiringApproval(from: group, timeout: timeout)
     }
 
     private static func limits(_ value: YAMLValue?) throws(OrchestraError) -> AgentLimits {

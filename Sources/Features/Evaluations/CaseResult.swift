@@ -99,7 +99,7 @@ public struct CaseResult: Codable, Sendable, Hashable {
                 return EvaluationCase.Call(
                     call.name,
                     arguments: arguments.utf8.count <= 1_000 ? call.arguments : .string(short(arguments, 1_000)),
-                    result: call.result.map { short($0, 300) })
+                    result: call.result.map { short($0, 300) }, outcome: call.outcome ?? .succeeded)
             }
         }
         return result

@@ -18,7 +18,7 @@ import Synchronization
 /// It is deleted when one of its conversations is deleted.
 public struct Evaluation: Workflow, DerivedWorkflow {
     /// The workflow's name, which is `evaluation`.
-    public static let name = DryRun.workflowName
+    public static let name = "evaluation"
     /// Callers start it only through the method that checks their permissions.
     public static let isPublic = false
     /// The maximum number of conversations, and of cases, in one evaluation.
@@ -91,7 +91,7 @@ public struct Evaluation: Workflow, DerivedWorkflow {
         var sources: [DryRun.Source] = []
         for (index, var given) in (cases ?? []).enumerated() where given.agent == agent {
             given.id = given.id ?? "case \(index + 1)"
-            sources.append(.given(given))
+            sources.append(.given(evaluationCase: given))
         }
         let all = conversations ?? []
         for start in stride(from: 0, to: all.count, by: TurnSelection.batchSize) {
@@ -167,8 +167,8 @@ private final class ProgressCounter: Sendable {
     }
 }
 
-/// The built-in workflows and activities of evaluations.
-package enum EvaluationParts {
-    package static let workflows: [any Workflow.Type] = [Evaluation.self]
-    package static let activities: [any AnyActivity] = [TurnSelection.activity, Judge.activity]
+extension Application {
+    /// The built-in feature that runs evaluations.
+    package static let evaluations = Application(
+        workflows: [Evaluation.self], activities: [TurnSelection.activity, Judge.activity])
 }

@@ -95,16 +95,18 @@ extension Evaluation {
 
     /// Checks that an application has the agents and scorers. Otherwise their tasks would wait for a worker.
     ///
-    /// - Parameter agents: The application's agents and activities.
+    /// - Parameters:
+    ///   - agents: The application's agents.
+    ///   - handlers: The names of the application's task handlers.
     /// - Throws: ``OrchestraError`` with `notFound`.
-    package func checkNames(among agents: [Agent]) throws(OrchestraError) {
+    package func checkNames(among agents: [Agent], handlers: Set<String>) throws(OrchestraError) {
         let known = agents.filter(\.hasInstructions).map(\.name)
         guard known.contains(candidate ?? agent) else {
             throw OrchestraError(
                 .notFound, "There is no agent \"\((candidate ?? agent).prefix(100))\" with instructions.",
                 nextStep: "Use one of: \(known.joined(separator: ", ")). For a team, evaluate its members.")
         }
-        for name in scorers ?? [] where !agents.contains(where: { $0.name == Scorer.activityName(of: name) }) {
+        for name in scorers ?? [] where !handlers.contains(Scorer.activityName(of: name)) {
             throw OrchestraError(
                 .notFound, "There is no scorer \"\(name.prefix(100))\".",
                 nextStep: "Add a Scorer with that name to the application's activities.")

@@ -11,6 +11,8 @@ package import OrchestraWorkflows
 /// It has the input, the responses of models, the results of tools and activities, the approval decisions and the
 /// signals, including those of child workflows. Create one with `orchestra workflow export`.
 public struct RecordedRun: Codable, Sendable {
+    private static let currentFormat = 1
+
     /// A response of a model. It is identified by the latest user message and the number of responses since then.
     package struct Response: Codable, Sendable {
         package var input: String
@@ -39,6 +41,8 @@ public struct RecordedRun: Codable, Sendable {
         package var value: Payload
     }
 
+    /// The format of the fixture. Fixtures of development versions have none, and had outcomes only as text.
+    var format = RecordedRun.currentFormat
     /// The name of the workflow.
     public let workflow: String
     /// The output of the workflow, or the last answer of the conversation. It is `nil` if there is none.
@@ -65,6 +69,12 @@ extension RecordedRun {
         guard let data = FileManager.default.contents(atPath: path) else {
             throw OrchestraError(.notFound, "Cannot read the fixture \(path).", nextStep: "Check the path.")
         }
+        struct Header: Decodable { var format: Int? }
+        guard try MessageCoding.decode(Header.self, from: Bytes(data)).format == RecordedRun.currentFormat else {
+            throw OrchestraError(
+                .invalidArgument, "The file \(path) is not a fixture that this version of Orchestra has written.",
+                nextStep: "Export the run again.")
+        }
         self = try MessageCoding.decode(RecordedRun.self, from: Bytes(data))
     }
 
@@ -85,7 +95,7 @@ extension RecordedRun {
                 activities.append(
                     ActivityResult(
                         name: request.target, input: input, output: value?.text, error: step.failure?.message))
-            case (.agent, let value?) where step.child == nil && !isConversation:
+            case (.agent, let value?) where request.taskKind == .agent && step.child == nil && !isConversation:
                 responses.append(Response(input: input, round: 0, message: .assistant(value.text)))
             case (.approval, let value?):
                 decisions.append(
@@ -102,9 +112,11 @@ extension RecordedRun {
             messages = transcript.inputs
             output = transcript.lastAnswer
             // Only the results of the calls show what the approvers of earlier turns decided.
-            decisions += transcript.toolCalls.filter { $0.effect != nil }.map {
-                let approval = Approval(isApproved: $0.rejectionNote == nil, note: $0.rejectionNote)
-                return Decision(details: $0.arguments.jsonText, approval: approval)
+            decisions += transcript.toolCalls.map { call in
+                let approval =
+                    call.outcome == .rejected
+                    ? Approval(isApproved: false, note: call.result) : Approval(isApproved: true)
+                return Decision(details: call.arguments.jsonText, approval: approval)
             }
         }
         // A long-running conversation has forgotten the steps of its earlier turns, but its transcript names members.

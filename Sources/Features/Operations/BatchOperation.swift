@@ -1,3 +1,4 @@
+package import OrchestraAgents
 public import OrchestraCore
 import OrchestraGrains
 public import OrchestraWorkflows
@@ -149,8 +150,7 @@ extension BatchOperation: CleanupWorkflow {
     }
 }
 
-/// The built-in workflows and activities of batch operations.
-package enum OperationParts {
-    package static let workflows: [any Workflow.Type] = [BatchOperation.self]
-    package static let activities: [any AnyActivity] = [BatchTask.activity]
+extension Application {
+    /// The built-in feature that runs batch operations and deletions.
+    package static let operations = Application(workflows: [BatchOperation.self], activities: [BatchTask.activity])
 }

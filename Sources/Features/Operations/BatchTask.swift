@@ -39,10 +39,10 @@ enum BatchTask: Codable, Sendable {
             outcome.next = page.next
         case .deleteOwnGrains(let name):
             for user in Caller.identities(named: name, in: tenant) {
-                let session = try GrainID(type: SessionParts.sessionType, key: SessionParts.sessionKey(of: user))
+                let session = try GrainID(type: SessionAddress.grainType, key: SessionAddress.key(of: user))
                 try await cluster.erase(.everything, in: session)
                 let memories = tenant.key(MemoryScope.user.key(for: user))
-                try await cluster.erase(.everything, in: GrainID(type: KnowledgeParts.memoryType, key: memories))
+                try await cluster.erase(.everything, in: GrainID(type: MemoryAddress.grainType, key: memories))
             }
         case .deleteKnowledge:
             for collection in try await cluster.knowledgeCollections() {

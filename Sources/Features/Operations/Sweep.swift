@@ -136,7 +136,7 @@ extension BatchOperation.Subject {
     /// - Parameter time: The time at which the operation was accepted. Workflows from that time on do not match, so
     ///   that the sweep ends.
     package func sweeps(startingAt time: Timestamp) -> [Sweep] {
-        let types = [EffectRecord.type, KnowledgeParts.memoryType, SessionParts.sessionType].map(\.name)
+        let types = [EffectRecord.type, MemoryAddress.grainType, SessionAddress.grainType].map(\.name)
         switch self {
         case .workflows(var filter, let action):
             filter.until = min(filter.until ?? time, time)

@@ -1,20 +1,23 @@
 import Foundation
-import OrchestraAgents
+package import OrchestraAgents
 package import OrchestraCore
 package import OrchestraGrains
 package import OrchestraWorkflows
 import Synchronization
 
-/// The built-in grains, workflows and activities that sessions need.
-package enum SessionParts {
-    package static let grains: [any Grain.Type] = [
-        SessionGrain.self, SubscriptionIndex.self, LinkedIdentity.self, LinkCode.self,
-    ]
-    package static let workflows: [any Workflow.Type] = [WebhookDelivery.self]
-    package static let sessionType = SessionGrain.type
+extension Application {
+    /// The built-in feature that provides user sessions, notifications and webhooks.
+    package static let sessions = Application(
+        internalGrains: [SessionGrain.self, SubscriptionIndex.self, LinkedIdentity.self, LinkCode.self],
+        workflows: [WebhookDelivery.self], activities: [WebhookSender.unconfigured])
+}
+
+/// The addresses of sessions, for the code that deletes them.
+package enum SessionAddress {
+    package static let grainType = SessionGrain.type
 
     /// Returns the key of a user's session.
-    package static func sessionKey(of user: Caller) -> String { SessionGrain.key(of: user) }
+    package static func key(of user: Caller) -> String { SessionGrain.key(of: user) }
 }
 
 /// Records new conversations in their owners' sessions, and lets a silo skip `workflow.completed` notifications that

@@ -75,6 +75,7 @@ package final class Gateway: Service {
         let workflowCalls = WorkflowCalls(cluster: cluster)
         let functions = WorkflowFunction.latest(of: workflows).filter(\.isPublic)
         let pools = configuration.agents.reduce(into: configuration.pools) { $0[$1.name] = $1.pool }
+        let allAgents = configuration.agents + configuration.helperAgents
         let conversationalAgents = configuration.agents.filter(\.holdsConversations)
         let streams = ConcurrencyLimiter(maximumCount: limits.maximumStreams)
         let bodies = RequestBodies(limits)
@@ -127,13 +128,13 @@ package final class Gateway: Service {
                 admission: admission),
             blobs: BlobEndpoint(calls: workflowCalls, bodies: bodies),
             sessions: SessionEndpoint(services: services, waits: waits, webhooks: configuration.webhooks),
-            memories: MemoryEndpoint(services: services, agents: Set(configuration.agents.map(\.name))),
+            memories: MemoryEndpoint(services: services, agents: Set(allAgents.map(\.name))),
             knowledge: KnowledgeEndpoint(services: services, traces: traces),
             operations: OperationEndpoint(services: services, accepted: accepted),
             inspection: InspectionEndpoint(services: services),
             evaluations: EvaluationEndpoint(
-                services: services, agents: configuration.agents + configuration.activities),
-            toolControls: ToolEndpoint(services: services, agents: configuration.agents),
+                services: services, agents: allAgents, handlers: Set(pools.keys)),
+            toolControls: ToolEndpoint(services: services, agents: allAgents),
             sockets: SocketEndpoint(services),
             workflows: functions, version: configuration.version)
         var routes = Routes(access: access, audit: AuditLog(logger))

@@ -31,11 +31,11 @@ package struct GatewayConfiguration: Sendable {
     package var issuer: TokenIssuer?
     /// The destination of the spans of start requests, or `nil` if the gateway records no spans.
     package var spans: SpanSink?
-    /// The application's agents.
+    /// The agents that callers may address.
     package var agents: [Agent] = []
-    /// The application's activities.
-    package var activities: [Agent] = []
-    /// The pool of each activity, by name. Callers cannot run activities, but they can inspect their workers.
+    /// The agents that only workflows and other agents run. Callers can inspect and evaluate them.
+    package var helperAgents: [Agent] = []
+    /// The pool of each task handler, by name.
     package var pools: [String: AgentPool] = [:]
     /// The commands and queries of each of the application's grain types, by name.
     package var grains: [GrainType: [String: GrainCallRequest.Kind]] = [:]

@@ -3,6 +3,5 @@ import Orchestra
 /// The `orchestra` executable, which contains the built-in grains, workflows and agents, and a sample.
 @main
 struct OrchestraCommand: OrchestraApplication {
-    static let workflows: [any Workflow.Type] = [Sample.self]
-    static let agents = Sample.agents
+    static let application = Sample.application
 }

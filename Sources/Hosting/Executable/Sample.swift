@@ -7,12 +7,18 @@ import OrchestraAgents
 struct Sample: Workflow {
     static let name = "orchestra-sample"
 
-    static let agents = [
+    static var application: Application {
+        var application = Application(workflows: [Sample.self])
+        application.helperAgents = agents.map { $0.usingDefaultModel(SampleModel()) }
+        return application
+    }
+
+    private static let agents = [
         Agent("sample.orders", instructions: SampleModel.Role.orders.rawValue, tools: [.tool(SampleOrder.self)]),
         Agent("sample.policy", instructions: SampleModel.Role.policy.rawValue),
         Agent("sample.refunds", instructions: SampleModel.Role.refunds.rawValue, tools: [.tool(SampleRefund.self)]),
         Agent("sample.writer", instructions: SampleModel.Role.writer.rawValue),
-    ].map { $0.asHelper(using: SampleModel()) }
+    ]
 
     func run(_ context: WorkflowContext) async throws -> String {
         @Sendable func ask(_ agent: String, _ input: String, step: String) async throws -> String {
@@ -40,6 +46,8 @@ private struct SampleOrder: Tool {
     static let description = "Returns the details of an order."
     var order: String
 
+    func policy() -> ToolPolicy { .readOnly }
+
     func run(_ context: ToolContext) async throws -> String {
         "Order \(order) is an espresso machine for 129.00. It was delivered 3 days ago."
     }
@@ -55,8 +63,11 @@ private struct SampleRefund: Tool {
     var cents: Int
     var reason: String
 
-    var effect: Effect? { .idempotent("refund", order).costing(.cents(cents)) }
-    var approval: ToolApproval { .required(approvers: "leads", timeout: .days(1), allowsSelfApproval: true) }
+    func policy() -> ToolPolicy {
+        .idempotent("refund", subject: order)
+            .costing(.cents(cents))
+            .requiringApproval(from: "leads", timeout: .days(1), allowsSelfApproval: true)
+    }
 
     func run(_ context: ToolContext) async throws -> String {
         "We have refunded \(Money.cents(cents)) for order \(order)."
@@ -104,8 +115,8 @@ private struct SampleModel: ChatCompletion {
             return .assistant(
                 "An item that arrives damaged is refunded in full within 30 days. The customer may keep it.")
         case .refunds where hasResult:
-            return .assistant(
-                last.hasPrefix("We have") ? last : "We cannot refund the order yet. A colleague will call you.")
+            let isRefunded = messages.last?.toolOutcome == .succeeded
+            return .assistant(isRefunded ? last : "We cannot refund the order yet. A colleague will call you.")
         case .refunds:
             return call(SampleRefund.name, #"{"order":"\#(order)","cents":12900,"reason":"Damaged in transit"}"#)
         case .writer:

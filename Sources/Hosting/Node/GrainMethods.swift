@@ -1,10 +1,11 @@
 import Foundation
+package import OrchestraAssembly
 package import OrchestraCore
 import OrchestraGrains
 import OrchestraSilo
 import OrchestraWorkflows
 
-extension Orchestra {
+extension AssembledApplication {
     /// The grain types with the names of their commands and queries.
     package var grainMethods: [GrainType: [String: GrainCallRequest.Kind]] {
         var result: [GrainType: [String: GrainCallRequest.Kind]] = [:]

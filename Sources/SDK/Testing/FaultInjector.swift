@@ -117,15 +117,18 @@ final class FaultInjector: Sendable {
         return try await execution.run(task).0
     }
 
-    private func call(_ tool: String, arguments: String, run: () async throws -> String) async throws -> String {
+    private func call(_ tool: String, arguments: String, run: () async throws -> MessageContent) async throws
+        -> MessageContent
+    {
         guard let recording = state.withLock({ $0.recordedTools }) else { return try await run() }
         let call = EvaluationCase.Call(ToolCall(id: "", name: tool, arguments: arguments))
         // An approver or a middleware may have changed the arguments that the transcript shows.
         guard let recorded = recording.next(where: call.matches) ?? recording.next(where: { $0.name == tool }) else {
             throw ToolError("The recording has no call of \(tool).")
         }
-        if let message = recorded.errorMessage { throw ToolError(message) }
-        return recorded.result ?? ""
+        let text = recorded.result ?? ""
+        guard recorded.outcome == .succeeded else { throw ToolError(text) }
+        return MessageContent(text)
     }
 }
 

@@ -22,10 +22,10 @@ final class TestAgents: Sendable {
     private let state = Mutex(State())
 
     init(
-        _ agents: [Agent], kernel: Kernel, cluster: OrchestraClient, log: MemoryLog, codec: MemoryCodec,
+        _ handlers: [TaskHandler], kernel: Kernel, cluster: OrchestraClient, log: MemoryLog, codec: MemoryCodec,
         faultInjector: FaultInjector, clock: ClusterClock, logger: Logger
     ) {
-        executions = Dictionary(grouping: agents, by: \.pool).reduce(into: [:]) { executions, entry in
+        executions = Dictionary(grouping: handlers, by: \.pool).reduce(into: [:]) { executions, entry in
             var execution = TaskExecution(
                 entry.value, worker: "test", pool: entry.key, kernel: kernel, cluster: cluster,
                 now: { clock.now }, logger: logger)

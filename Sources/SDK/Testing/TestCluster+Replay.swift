@@ -1,7 +1,8 @@
-import OrchestraAgents
+public import OrchestraAgents
+import OrchestraAssembly
 import OrchestraCore
 public import OrchestraEvaluations
-public import OrchestraGrains
+import OrchestraGrains
 public import OrchestraWorkflows
 
 extension ScriptedModel {
@@ -27,19 +28,19 @@ extension TestCluster {
     ///
     /// - Parameters:
     ///   - run: The fixture.
-    ///   - grains: The application's grain types. They start without state.
-    ///   - workflows: The application's workflow types.
-    ///   - agents: The application's agents.
-    ///   - activities: The activities to run for real. All others return their recorded results.
+    ///   - application: The application. Its grains start without state.
+    ///   - realActivities: The activities to run for real. All others that the recording has return their recorded
+    ///     results, and the application's remaining activities fail. The default is none.
     ///   - runsTools: Whether tools run for real. By default, they return their recorded results.
     /// - Throws: `OrchestraError` with `badConfiguration` if the application would also fail to start in a real cluster.
     public convenience init(
-        replaying run: RecordedRun, grains: [any Grain.Type] = [], workflows: [any Workflow.Type] = [],
-        agents: [Agent] = [], activities: [any AnyActivity] = [], runsTools: Bool = false
+        replaying run: RecordedRun, in application: Application, running realActivities: [any AnyActivity] = [],
+        runsTools: Bool = false
     ) async throws {
-        let real = Set((activities + TestWorld.builtInActivities).map(\.definition.name))
+        let real = Set((realActivities + AssembledApplication.builtIn.activities).map(\.definition.name))
+        let names = Set(run.activities.map(\.name) + application.activities.map(\.definition.name))
         let recording = Recording(run.activities)
-        let doubles = Set(run.activities.map(\.name)).subtracting(real).map { name in
+        let doubles = names.subtracting(real).map { name in
             Activity(name) { (input: JSONValue, _) -> JSONValue in
                 let result = recording.next { $0.name == name && (try? JSONValue(parsing: $0.input)) == input }
                 guard let output = result?.output else {
@@ -49,9 +50,9 @@ extension TestCluster {
                 return try JSONValue(parsing: output)
             }
         }
-        try await self.init(
-            grains: grains, workflows: workflows, agents: agents, activities: activities + doubles,
-            model: ScriptedModel(replaying: run))
+        var replayed = application
+        replayed.activities = realActivities + doubles
+        try await self.init(replayed, model: ScriptedModel(replaying: run))
         if !runsTools { world.faultInjector.answerTools(from: run.toolCalls) }
     }
 

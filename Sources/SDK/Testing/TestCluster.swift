@@ -16,7 +16,7 @@
 /// ```swift
 /// @Test func publishesApprovedArticle() async throws {
 ///     let cluster = try await TestCluster(
-///         workflows: [Article.self], agents: [Agent("writer") { "A text about \($0.input)." }])
+///         Application(workflows: [Article.self], agents: [Agent("writer") { "A text about \($0.input)." }]))
 ///     let article = try await cluster.client.start(Article(topic: "cats"))
 ///     try await article.submitApproval("approval", Approval(isApproved: true))
 ///     #expect(try await article.result() == "A text about cats.")
@@ -43,39 +43,37 @@ public final class TestCluster: Sendable {
     /// Starts a cluster and waits until it is ready.
     ///
     /// - Parameters:
-    ///   - grains: The application's grain types.
-    ///   - workflows: The application's workflow types. The built-in `summarize` workflow is always available.
-    ///   - agents: The application's agents, or test doubles with the same names. Tools from MCP servers are omitted.
-    ///   - activities: The application's activities, or test doubles with the same names.
-    ///   - model: The model that agents use, typically a ``ScriptedModel``. The default is the built-in model, which
-    ///     only summarizes text.
+    ///   - application: The application. Use `Application.replacing(agents:activities:)` for test doubles. Tools from MCP
+    ///     servers are omitted, and gateway extensions do not run. The default has only the built-in features.
+    ///   - model: The model that agents use, typically a ``ScriptedModel``. The default is the application's model, or
+    ///     else the built-in model, which only summarizes text.
     ///   - prompts: The path of a folder of prompt functions, as in `agent.prompts`. By default, only the built-in
     ///     prompts are available.
-    ///   - embeddingModel: The model for memory and knowledge, typically a ``WordEmbeddings``. By default, they are
-    ///     searched by keywords only.
-    ///   - vectorStore: The store for knowledge collections. The default is an `EmbeddedVectorStore`.
+    ///   - embeddingModel: The model for memory and knowledge, typically a ``WordEmbeddings``. The default is the
+    ///     application's. Without one, they are searched by keywords only.
+    ///   - vectorStore: The store for knowledge collections. The default is the application's, or else an
+    ///     `EmbeddedVectorStore`.
     /// - Throws: `OrchestraError` with `badConfiguration` if the application would also fail to start in a real
     ///   cluster.
     public convenience init(
-        grains: [any Grain.Type] = [], workflows: [any Workflow.Type] = [], agents: [Agent] = [],
-        activities: [any AnyActivity] = [], model: (any ChatCompletion)? = nil, prompts: String? = nil,
+        _ application: Application = Application(), model: (any ChatCompletion)? = nil, prompts: String? = nil,
         embeddingModel: (any EmbeddingModel)? = nil, vectorStore: (any VectorStore)? = nil
     ) async throws {
         try await self.init(
-            grains: grains, workflows: workflows, agents: agents, activities: activities, model: model,
-            prompts: prompts, embeddingModel: embeddingModel, vectorStore: vectorStore, limits: GrainLimits())
+            application, model: model, prompts: prompts, embeddingModel: embeddingModel, vectorStore: vectorStore,
+            limits: GrainLimits())
     }
 
     package init(
-        grains: [any Grain.Type] = [], workflows: [any Workflow.Type] = [], agents: [Agent] = [],
-        activities: [any AnyActivity] = [], model: (any ChatCompletion)? = nil, prompts: String? = nil,
+        _ application: Application = Application(), model: (any ChatCompletion)? = nil, prompts: String? = nil,
         embeddingModel: (any EmbeddingModel)? = nil, vectorStore: (any VectorStore)? = nil, limits: GrainLimits
     ) async throws {
         world = try TestWorld(
-            model: model ?? ExtractiveSummaryModel(), prompts: prompts, embeddingModel: embeddingModel,
-            vectorStore: vectorStore, limits: limits)
+            model: model ?? application.model ?? ExtractiveSummaryModel(), prompts: prompts,
+            embeddingModel: embeddingModel ?? application.embeddingModel,
+            vectorStore: vectorStore ?? application.vectorStore, limits: limits)
         client = world.makeClient(handler: Owner(world))
-        try await world.start(grains: grains, workflows: workflows, agents: agents + activities.map(Agent.init))
+        try await world.start(application)
     }
 
     /// Stops the cluster when the test has released it and all clients, handles and conversations that it provided.
@@ -143,14 +141,11 @@ public final class TestCluster: Sendable {
 
     /// Stops the cluster and starts it again with the same data, to simulate a crash or a deployment.
     ///
-    /// Pass every grain, workflow, agent and activity that the restarted cluster needs. Anything that you omit is no
-    /// longer registered.
-    public func restart(
-        grains: [any Grain.Type] = [], workflows: [any Workflow.Type] = [], agents: [Agent] = [],
-        activities: [any AnyActivity] = []
-    ) async throws {
+    /// - Parameter application: The application that the restarted cluster runs. The cluster keeps its models and its
+    ///   vector store.
+    public func restart(with application: Application) async throws {
         await world.stopAndWait()
-        try await world.start(grains: grains, workflows: workflows, agents: agents + activities.map(Agent.init))
+        try await world.start(application)
     }
 
     /// Aborts the next `count` Kafka transactions, so that their work is retried. The default is one transaction.

@@ -1,9 +1,8 @@
 import Logging
 import OrchestraAgents
+import OrchestraAssembly
 import OrchestraCore
-import OrchestraEvaluations
 import OrchestraKafka
-import OrchestraOperations
 import OrchestraRecords
 import OrchestraSessions
 import OrchestraSilo
@@ -16,8 +15,6 @@ final class TestWorld: GrainCallHandler {
         var tasks: [Task<Void, any Error>] = []
         var generation: Int64 = 0
     }
-
-    static let builtInActivities = KnowledgeParts.activities + OperationParts.activities + EvaluationParts.activities
 
     private let log = MemoryLog()
     private let codec = MemoryCodec()
@@ -59,8 +56,8 @@ final class TestWorld: GrainCallHandler {
 
     // MARK: Lifecycle
 
-    func start(grains: [any Grain.Type], workflows: [any Workflow.Type], agents: [Agent]) async throws {
-        let agents = agents.withHelpers + TestWorld.builtInActivities.map(Agent.init)
+    func start(_ definition: Application) async throws {
+        let application = try AssembledApplication(definition)
         let generation = state.withLock { state in
             state.generation += 1
             return state.generation
@@ -79,29 +76,21 @@ final class TestWorld: GrainCallHandler {
         configuration.commitLinger = .zero
         let blobs = SiloBlobs(onIdle: { [clock] in clock.notify() })
         let catalog = try WorkflowCatalog(
-            WorkflowCatalog.builtIn + ConversationParts.workflows + KnowledgeParts.workflows + OperationParts.workflows
-                + EvaluationParts.workflows
-                + workflows
-                + agents.workflows(besides: workflows),
-            agents: agents.routes, logger: logger,
+            application.workflows, routes: application.routes, logger: logger,
             watchdog: .disabled, alwaysReplays: true, blobs: blobs, observer: SessionObserver())
         let silo = try Silo(
             configuration,
-            grains: catalog.hosting(ConversationParts.grains + SessionParts.grains + KnowledgeParts.grains + grains),
+            grains: catalog.hosting(application.grains),
             coding: codec, logger: logger
         ) {
             [log] in
             MemorySiloLog(log: log, partitionCount: 1)
         }
-        guard Set(agents.map(\.name)).count == agents.count else {
-            throw OrchestraError(
-                .badConfiguration, "Two agents or activities have the same name.", nextStep: "Give each a unique name.")
-        }
-        let builtIn = agents.contains { $0.name == Agent.summarizer.name } ? [] : [Agent.summarizer]
         let client = makeClient(handler: self)
         blobs.connect(client)
         let workers = TestAgents(
-            builtIn + agents, kernel: kernel, cluster: client, log: log, codec: codec, faultInjector: faultInjector,
+            application.taskHandlers, kernel: kernel, cluster: client, log: log, codec: codec,
+            faultInjector: faultInjector,
             clock: clock, logger: logger)
         clock.attach(ClusterClock.Cluster(silo: silo, log: log, areWorkersIdle: { workers.isIdle && blobs.isIdle }))
         let serving = Task { [clock] in

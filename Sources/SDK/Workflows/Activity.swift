@@ -159,15 +159,14 @@ extension WorkflowContext {
 
     /// Schedules one task of a built-in workflow. A replay does not compare its input, because a later version of
     /// Orchestra may encode it differently.
-    package func runTask(
-        of agent: String, _ input: String, step: String, timeout: Duration, retry: RetryPolicy?
-    ) async throws -> String {
-        var command = StepCommand(
-            StepRequest(step, kind: .agent, target: agent, input: try offload(input), timeout: timeout),
-            isSame: { _ in true })
-        command.request.retry = retry
-        command.isSingleTask = true
-        return try await text(command)
+    package func executeTask(
+        _ kind: TaskKind, on handler: String, input: String, step: String, timeout: Duration, retry: RetryPolicy?
+    ) async throws -> TaskOutput {
+        var request = StepRequest(step, kind: .agent, target: handler, input: try offload(input), timeout: timeout)
+        request.task = kind
+        request.retry = retry
+        let completion = try await run.completion(of: StepCommand(request, isSame: { _ in true }))
+        return TaskOutput(try resolve(completion.get()).text, privateText: completion.privateValue)
     }
 }
 

@@ -23,7 +23,7 @@ package import OrchestraCore
 /// it must await only steps. Use ``WorkflowContext/now``, ``WorkflowContext/random`` and
 /// ``WorkflowContext/sleep(for:step:)`` instead. A nondeterministic workflow is *suspended* with an error that names
 /// the step, and the mismatched step is not performed.
-public protocol Workflow: Codable, Sendable {
+public protocol Workflow: Codable, Sendable, _WorkflowDeclarations {
     /// The type of the workflow's result.
     associatedtype Output: Codable & Sendable
 

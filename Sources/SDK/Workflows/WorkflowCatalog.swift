@@ -9,8 +9,8 @@ package final class WorkflowCatalog: Sendable {
 
     /// The versions of each workflow in ascending order, by name.
     private let functions: [String: [WorkflowFunction]]
-    /// The agents and activities, by name.
-    let agents: [String: TaskRoute]
+    /// The routes of the task handlers, by name.
+    let routes: [String: TaskRoute]
     /// The time for which a finished workflow can still be queried.
     package let retention: Duration
     /// The time after which a workflow that waits for its next message is removed, by workflow name.
@@ -30,7 +30,7 @@ package final class WorkflowCatalog: Sendable {
     ///
     /// - Parameters:
     ///   - workflows: The workflow types, including all versions that are still in use.
-    ///   - agents: The agents and activities, by name. Tasks for other names go to the default pool.
+    ///   - routes: The routes of the task handlers, by name. Tasks for other names go to the default pool.
     ///   - retention: The time for which finished workflows are kept.
     ///   - idleRetention: The time for which idle conversations are kept, by workflow name. By default, they remain.
     ///   - logger: The logger for workflows.
@@ -43,13 +43,13 @@ package final class WorkflowCatalog: Sendable {
     ///   - observer: The connection to user sessions. By default, no built-in notifications are published.
     /// - Throws: ``OrchestraError`` with `badConfiguration` for an empty name, or a duplicate or invalid version.
     package init(
-        _ workflows: [any Workflow.Type], agents: [String: TaskRoute] = [:], retention: Duration = .days(7),
+        _ workflows: [any Workflow.Type], routes: [String: TaskRoute] = [:], retention: Duration = .days(7),
         idleRetention: [String: Duration] = [:],
         logger: Logger = Logger(label: "orchestra.workflows"), spans: SpanSink? = nil, hasThreads: Bool = true,
         watchdog: WorkflowWatchdog = .realTime, alwaysReplays: Bool = false, blobs: SiloBlobs = SiloBlobs(),
         observer: (any WorkflowObserver)? = nil
     ) throws(OrchestraError) {
-        self.agents = agents
+        self.routes = routes
         self.blobs = blobs
         self.observer = observer
         self.retention = retention
@@ -166,18 +166,14 @@ package final class WorkflowCatalog: Sendable {
     }
 
     /// The pools that run tasks for these workflows. They always include the default pool.
-    package var pools: Set<AgentPool> { Set(agents.values.map(\.pool)).union([.default]) }
+    package var pools: Set<AgentPool> { Set(routes.values.map(\.pool)).union([.default]) }
 }
 
-/// Describes where the steps of one agent or activity run.
+/// Describes where the steps that address one task handler run.
 package struct TaskRoute: Sendable {
     package var pool: AgentPool
-    package var isActivity: Bool
-    /// Creates the child workflow for an agent that needs several tasks to answer. Without it, a step is one task.
-    package var workflow: (@Sendable (_ input: String, _ timeout: Duration, RetryPolicy?) -> any Workflow)?
+    /// Returns the child workflow that performs a step in place of a single task, or `nil` if one task is enough.
+    package var makeChildWorkflow: (@Sendable (StepRequest) -> (any Workflow)?)?
 
-    package init(pool: AgentPool, isActivity: Bool = false) {
-        self.pool = pool
-        self.isActivity = isActivity
-    }
+    package init(pool: AgentPool) { self.pool = pool }
 }

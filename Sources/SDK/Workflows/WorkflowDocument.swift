@@ -81,7 +81,7 @@ struct WorkflowDocument {
         if let value = end?.value {
             members.append(
                 outputs.contains(step.name)
-                    ? ("output", value.withoutPrivateMember.json)
+                    ? ("output", value.json)
                     : ("outputBytes", .integer(value.text.utf8.count)))
         }
         if let error = end?.failure?.message ?? waiting?.lastFailure { members.append(("error", .string(error))) }
@@ -143,15 +143,6 @@ extension WorkflowSnapshot {
 
 extension Payload {
     package var json: JSONValue { isJSON ? (try? JSONValue(parsing: text)) ?? .string(text) : .string(text) }
-
-    /// The payload without its first member if that is named `_private`. A model step returns the agent's instructions
-    /// in that member, and the user who talks to the agent must not see them.
-    var withoutPrivateMember: Payload {
-        guard text.utf8.starts(with: #"{"_private":"#.utf8) else { return self }
-        // If the text cannot be parsed, the end of the private member is unknown, so all of it is hidden.
-        guard case .object(let members)? = try? JSONValue(parsing: text) else { return .empty }
-        return Payload(text: JSONValue.object(Array(members.dropFirst())).jsonText, isJSON: isJSON)
-    }
 }
 
 extension StepCompletion.FunctionCall {

@@ -134,7 +134,7 @@ struct WorkflowEvents {
         switch completion.outcome {
         case .failure(let error): members.append(("error", .string(error.message)))
         case .success(let value) where completion.size <= WorkflowEvents.maximumOutput:
-            members.append(("output", value.withoutPrivateMember.json))
+            members.append(("output", value.json))
         case .success: members.append(("outputBytes", .integer(completion.size)))
         }
         return .object(members)

@@ -27,6 +27,27 @@ public struct ApprovalRequestList: Sendable {
 ///
 /// See ``WorkflowContext/requestApproval(_:details:approvers:timeout:onTimeout:allowsSelfApproval:authorizes:step:)``.
 public struct ApprovalRequest: Codable, Sendable, Hashable {
+    /// The kind of answer that a request asks for.
+    public enum Kind: Codable, Sendable, Hashable {
+        /// The request asks whether an action may run.
+        case approval
+        /// The request asks what became of an action that may or may not have taken effect. Answer it with
+        /// ``Approval/init(resolution:note:decidedBy:)``.
+        ///
+        /// - Parameter error: The error that has left the outcome unknown.
+        case unknownOutcome(error: String)
+
+        /// The members with which the HTTP API and notifications describe the kind.
+        var members: [JSONValue.Member] {
+            switch self {
+            case .approval: [("kind", "approval"), ("error", .null)]
+            case .unknownOutcome(let error): [("kind", "unknownOutcome"), ("error", .string(error))]
+            }
+        }
+    }
+
+    /// The kind of answer that the request asks for.
+    public var kind: Kind
     /// The request's id, in the form `<workflow id>/<step number>`.
     public var id: String
     /// The id of the workflow that made the request.
@@ -60,6 +81,7 @@ public struct ApprovalRequest: Codable, Sendable, Hashable {
         id = "\(workflow)/\(waiting.number)"
         workflowID = workflow
         self.step = step.name
+        kind = content.kind
         title = content.title
         details = content.details
         tool = content.tool
@@ -84,13 +106,14 @@ public struct ApprovalRequest: Codable, Sendable, Hashable {
 
     /// The HTTP API's representation of the request.
     package var json: JSONValue {
-        .object([
-            ("id", .string(id)), ("workflowId", .string(workflowID)), ("step", .string(step)),
-            ("title", .string(title)), ("details", .string(details)), ("approvers", .string(approvers)),
-            ("since", .time(since)), ("deadline", .time(deadline)),
-            ("pastDecisions", .array(pastDecisions.map(\.json))), ("requester", .string(requester)),
-            ("tool", .string(tool)),
-        ])
+        .object(
+            [
+                ("id", .string(id)), ("workflowId", .string(workflowID)), ("step", .string(step)),
+                ("title", .string(title)), ("details", .string(details)), ("approvers", .string(approvers)),
+                ("since", .time(since)), ("deadline", .time(deadline)),
+                ("pastDecisions", .array(pastDecisions.map(\.json))), ("requester", .string(requester)),
+                ("tool", .string(tool)),
+            ] + kind.members)
     }
 }
 

@@ -34,7 +34,8 @@ public struct AgentResult: AvroRecord {
             {"name": "traceParent", "type": ["null", "string"], "default": null},
             {"name": "retryAfterMilliseconds", "type": ["null", "long"], "default": null, "doc": "Set if the task failed and should be retried. It is the minimum delay before the retry."},
             {"name": "errorCode", "type": ["null", "string"], "default": null, "doc": "The code of the error, or the name of its Swift type."},
-            {"name": "countsAsAttempt", "type": "boolean", "default": false, "doc": "Whether this failure counts toward the retry policy's maximum number of attempts."}
+            {"name": "countsAsAttempt", "type": "boolean", "default": false, "doc": "Whether this failure counts toward the retry policy's maximum number of attempts."},
+            {"name": "privateOutput", "type": ["null", "string"], "default": null, "doc": "Further output for a built-in workflow, such as an agent's instructions. The HTTP API does not show it with the step."}
           ]
         }
         """#
@@ -64,6 +65,9 @@ public struct AgentResult: AvroRecord {
     public var errorCode: String?
     /// Whether this failure counts toward the retry policy's maximum number of attempts.
     public var countsAsAttempt: Bool
+    /// Further output for a built-in workflow, such as an agent's instructions. The HTTP API does not show it with the
+    /// step.
+    public var privateOutput: String?
 
     public init(
         taskId: String,
@@ -81,7 +85,8 @@ public struct AgentResult: AvroRecord {
         traceParent: String? = nil,
         retryAfterMilliseconds: Int64? = nil,
         errorCode: String? = nil,
-        countsAsAttempt: Bool = false
+        countsAsAttempt: Bool = false,
+        privateOutput: String? = nil
     ) {
         self.taskId = taskId
         self.workflowId = workflowId
@@ -99,6 +104,7 @@ public struct AgentResult: AvroRecord {
         self.retryAfterMilliseconds = retryAfterMilliseconds
         self.errorCode = errorCode
         self.countsAsAttempt = countsAsAttempt
+        self.privateOutput = privateOutput
     }
 
     public init(from reader: inout AvroReader) throws(AvroError) {
@@ -118,6 +124,7 @@ public struct AgentResult: AvroRecord {
         retryAfterMilliseconds = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readLong() }
         errorCode = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
         countsAsAttempt = try reader.readBoolean()
+        privateOutput = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
     }
 
     public func write(to writer: inout AvroWriter) {
@@ -137,6 +144,7 @@ public struct AgentResult: AvroRecord {
         writer.writeOptional(retryAfterMilliseconds, nullBranch: 0) { writer, value in writer.writeLong(value) }
         writer.writeOptional(errorCode, nullBranch: 0) { writer, value in writer.writeString(value) }
         writer.writeBoolean(countsAsAttempt)
+        writer.writeOptional(privateOutput, nullBranch: 0) { writer, value in writer.writeString(value) }
     }
 
     public init(resolving value: AvroValue) throws(AvroError) {
@@ -156,6 +164,7 @@ public struct AgentResult: AvroRecord {
         retryAfterMilliseconds = try value.field("retryAfterMilliseconds") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.longValue() } }
         errorCode = try value.field("errorCode") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
         countsAsAttempt = try value.field("countsAsAttempt") { value throws(AvroError) in try value.booleanValue() }
+        privateOutput = try value.field("privateOutput") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
     }
 }
 

@@ -31,7 +31,8 @@ public struct AgentTask: AvroRecord {
             {"name": "priority", "type": "int", "default": 0, "doc": "The priority: 1 is high, 0 is normal and -1 is low."},
             {"name": "fairnessKey", "type": "string", "default": "", "doc": "Tasks with the same tenant and priority take turns by this key."},
             {"name": "crashes", "type": "int", "default": 0, "doc": "The number of workers that have crashed while they ran this task."},
-            {"name": "crashMilliseconds", "type": "long", "default": 0, "doc": "An upper bound of the shortest time for which the task ran before one of those crashes."}
+            {"name": "crashMilliseconds", "type": "long", "default": 0, "doc": "An upper bound of the shortest time for which the task ran before one of those crashes."},
+            {"name": "kind", "type": "string", "default": "agent", "doc": "The kind of work, which determines the format of the input and the output. It is agent for text that an agent responds to, and activity for the JSON input of an activity. Conversations use further kinds, whose formats are internal."}
           ]
         }
         """#
@@ -67,6 +68,10 @@ public struct AgentTask: AvroRecord {
     public var crashes: Int32
     /// An upper bound of the shortest time for which the task ran before one of those crashes.
     public var crashMilliseconds: Int64
+    /// The kind of work, which determines the format of the input and the output. It is agent for text that an agent
+    /// responds to, and activity for the JSON input of an activity. Conversations use further kinds, whose formats are
+    /// internal.
+    public var kind: String
 
     public init(
         taskId: String,
@@ -85,7 +90,8 @@ public struct AgentTask: AvroRecord {
         priority: Int32 = 0,
         fairnessKey: String = "",
         crashes: Int32 = 0,
-        crashMilliseconds: Int64 = 0
+        crashMilliseconds: Int64 = 0,
+        kind: String = "agent"
     ) {
         self.taskId = taskId
         self.workflowId = workflowId
@@ -104,6 +110,7 @@ public struct AgentTask: AvroRecord {
         self.fairnessKey = fairnessKey
         self.crashes = crashes
         self.crashMilliseconds = crashMilliseconds
+        self.kind = kind
     }
 
     public init(from reader: inout AvroReader) throws(AvroError) {
@@ -124,6 +131,7 @@ public struct AgentTask: AvroRecord {
         fairnessKey = try reader.readString()
         crashes = try reader.readInt()
         crashMilliseconds = try reader.readLong()
+        kind = try reader.readString()
     }
 
     public func write(to writer: inout AvroWriter) {
@@ -144,6 +152,7 @@ public struct AgentTask: AvroRecord {
         writer.writeString(fairnessKey)
         writer.writeInt(crashes)
         writer.writeLong(crashMilliseconds)
+        writer.writeString(kind)
     }
 
     public init(resolving value: AvroValue) throws(AvroError) {
@@ -164,5 +173,6 @@ public struct AgentTask: AvroRecord {
         fairnessKey = try value.field("fairnessKey") { value throws(AvroError) in try value.stringValue() }
         crashes = try value.field("crashes") { value throws(AvroError) in try value.intValue() }
         crashMilliseconds = try value.field("crashMilliseconds") { value throws(AvroError) in try value.longValue() }
+        kind = try value.field("kind") { value throws(AvroError) in try value.stringValue() }
     }
 }

@@ -58,8 +58,9 @@ import Testing
 
     private func makeCluster() async throws -> TestCluster {
         try await TestCluster(
-            grains: [Bank.Account.self, Relay.self], workflows: [Parent.self, Child.self, Waiting.self],
-            agents: [Bank.teller, Bank.assistant, Agent("who") { "\($0.caller)" }], model: Bank.model)
+            Application(
+                grains: [Bank.Account.self, Relay.self], workflows: [Parent.self, Child.self, Waiting.self],
+                agents: [Bank.teller, Bank.assistant, Agent("who") { "\($0.caller)" }]), model: Bank.model)
     }
 
     @Test func toolsSeeTheCallerThroughOtherAgents() async throws {
@@ -177,7 +178,7 @@ import Testing
             "miser", instructions: "You are a miser.", settings: ExecutionSettings(maxTokens: 1_000),
             budget: Budget(name: "p", limit: .units(0.015), perTenant: perTenant))
         let cluster = try await TestCluster(
-            agents: [miser], model: ScriptedModel { _ in String(repeating: "a ", count: 900) })
+            Application(agents: [miser]), model: ScriptedModel { _ in String(repeating: "a ", count: 900) })
         var answers = 0
         for tenant in ["one", "two", "two"] {
             let asked = try await cluster.client(as: Caller(tenant: tenant, user: "u")).start(

@@ -90,7 +90,8 @@ import Testing
 
     @Test func aStartWithAUsedIDIsReported() async throws {
         let cluster = try await TestCluster(
-            grains: [Starter.self], workflows: [Echo.self, Starting.self], agents: [Agent("task") { $0.taskID }])
+            Application(
+                grains: [Starter.self], workflows: [Echo.self, Starting.self], agents: [Agent("task") { $0.taskID }]))
         try await cluster.client.start(Echo(text: "first"), id: "used")
         #expect(try await cluster.client.start(Starting()).result() == "conflict")
         let starter = try cluster.client.grain(Starter.self, key: "s")
@@ -101,7 +102,7 @@ import Testing
     }
 
     @Test func aNewRunOfAnOldIDHasNewTaskIDs() async throws {
-        let cluster = try await TestCluster(workflows: [Echo.self], agents: [Agent("task") { $0.taskID }])
+        let cluster = try await TestCluster(Application(workflows: [Echo.self], agents: [Agent("task") { $0.taskID }]))
         let first = try await cluster.client.start(Echo(text: ""), id: "w").result()
         try await cluster.advance(by: .days(8))
         #expect(try await cluster.client.start(Echo(text: ""), id: "w").result() != first)
@@ -111,6 +112,8 @@ import Testing
         static let description = "Returns the day after a date."
         var after: Date
 
+        func policy() -> ToolPolicy { .readOnly }
+
         func run(_ context: ToolContext) -> [String: Date] { ["at": after + 86_400] }
     }
 
@@ -118,19 +121,5 @@ import Testing
         let cluster = try await Bank.cluster(agents: [Agent("post", instructions: "", tools: [.tool(Delivery.self)])])
         let question = Conversation(with: "post", input: #"delivery {"after":"2027-01-04T08:00:00Z"}"#)
         #expect(try await cluster.client.start(question).result() == #"{"at":"2027-01-05T08:00:00.000Z"}"#)
-    }
-}
-
-@Suite struct MistypedToolTests {
-    struct Wipe: Tool {
-        static let description = "Deletes everything."
-        var approval: Bool { true }
-
-        func run(_ context: ToolContext) async throws -> String { "wiped" }
-    }
-
-    @Test func aToolWhoseApprovalHasTheWrongTypeDoesNotRun() throws {
-        let error = #expect(throws: OrchestraError.self) { try AgentTool.tool(Wipe.self).read("{}") }
-        #expect(error?.message.contains("\"approval\"") == true)
     }
 }

@@ -63,9 +63,9 @@ package struct MiddlewareDecision: Codable, Sendable, Hashable {
 package struct MiddlewareOutcome: Codable, Sendable {
     package enum Verdict: Codable, Sendable, Hashable {
         case proceed
-        case respond(String)
-        case reject(String)
-        case needsApproval(MiddlewareApproval)
+        case respond(text: String)
+        case reject(reason: String)
+        case needsApproval(approval: MiddlewareApproval)
     }
 
     /// The value with all changes.
@@ -108,10 +108,10 @@ extension Kernel {
                 outcome.subject.content = MessageContent(text)
                 record.decision = .changed
             case .respond(let text):
-                outcome.verdict = .respond(text)
+                outcome.verdict = .respond(text: text)
                 record.decision = .responded
             case .reject(let reason):
-                outcome.verdict = .reject(reason)
+                outcome.verdict = .reject(reason: reason)
                 record.decision = .rejected
                 record.reason = reason.truncated(toBytes: 1_000)
             case .requireApproval(let approvers, let timeout):
@@ -123,7 +123,7 @@ extension Kernel {
                         && $0.details.hasSameBytes(as: approval.details)
                 }
                 record.decision = isApproved ? .approved : .approvalRequired
-                if !isApproved { outcome.verdict = .needsApproval(approval) }
+                if !isApproved { outcome.verdict = .needsApproval(approval: approval) }
             }
             outcome.decisions.append(record)
         }

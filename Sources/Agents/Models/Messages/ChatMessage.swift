@@ -30,6 +30,8 @@ public struct ChatMessage: Codable, Sendable, Hashable {
     public var toolCalls: [ToolCall]
     /// For a tool message, the id of the call whose result it contains.
     public var toolCallID: String?
+    /// For a tool message of an agent's conversation, the way in which the call has ended.
+    public var toolOutcome: ToolOutcome?
     /// For an assistant message, the passages that its text cites. For a tool message, the passages that it offers.
     public var citations: [Citation] = []
     /// Data that the provider of an assistant message requires in later requests, such as signed reasoning.
@@ -88,7 +90,7 @@ public struct ChatMessage: Codable, Sendable, Hashable {
     }
 
     private enum CodingKeys: CodingKey {
-        case role, content, name, toolCalls, toolCallID, citations, providerData
+        case role, content, name, toolCalls, toolCallID, toolOutcome, citations, providerData
     }
 
     /// Decodes a message. Only `role` and `content` are required. `content` is a string or a list of parts.
@@ -100,6 +102,7 @@ public struct ChatMessage: Codable, Sendable, Hashable {
             name: try container.decodeIfPresent(String.self, forKey: .name),
             toolCalls: try container.decodeIfPresent([ToolCall].self, forKey: .toolCalls) ?? [],
             toolCallID: try container.decodeIfPresent(String.self, forKey: .toolCallID))
+        toolOutcome = try container.decodeIfPresent(ToolOutcome.self, forKey: .toolOutcome)
         citations = try container.decodeIfPresent([Citation].self, forKey: .citations) ?? []
         providerData = try container.decodeIfPresent(ProviderData.self, forKey: .providerData)
     }
@@ -111,6 +114,7 @@ public struct ChatMessage: Codable, Sendable, Hashable {
         try container.encodeIfPresent(name, forKey: .name)
         try container.encode(toolCalls, forKey: .toolCalls)
         try container.encodeIfPresent(toolCallID, forKey: .toolCallID)
+        try container.encodeIfPresent(toolOutcome, forKey: .toolOutcome)
         if !citations.isEmpty { try container.encode(citations, forKey: .citations) }
         try container.encodeIfPresent(providerData, forKey: .providerData)
     }
@@ -155,6 +159,20 @@ public struct ToolCall: Codable, Sendable, Hashable {
         self.name = name
         self.arguments = arguments
     }
+}
+
+/// The way in which a tool call has ended.
+public enum ToolOutcome: String, Codable, Sendable, Hashable, CaseIterable {
+    /// The tool has returned a result, or a person has confirmed that the call took effect.
+    case succeeded
+    /// The call has had no effect, because it was invalid, exceeded a limit or ended with an error.
+    case failed
+    /// The call did not run, because an approver or a middleware refused it, or because its approval timed out.
+    case rejected
+    /// A later message or a cancellation stopped the wait for the call. It may or may not have taken effect.
+    case interrupted
+    /// The call may or may not have taken effect, and neither the tool nor a person has found out which.
+    case unknown
 }
 
 /// Opaque data that a provider attached to its response and expects back in later requests.

@@ -127,6 +127,7 @@ extension AgentTool {
         var tool = builtIn(
             "search_\(collection)",
             description: "Searches the documents in \"\(collection)\". \(description ?? "")".trimmingWhiteSpace(),
+            policy: .readOnly,
             properties: [("query", ["type": "string", "description": "A question, or the words to look for."])]
                 + keys.map {
                     ($0, ["type": "string", "description": .string("Finds only documents with this \($0).")])

@@ -48,8 +48,9 @@ public enum MemoryScope: Sendable, Hashable {
     }
 }
 
-extension KnowledgeParts {
-    package static let memoryType = MemoryBank.type
+/// The addresses of memories, for the code that deletes them.
+package enum MemoryAddress {
+    package static let grainType = MemoryBank.type
 }
 
 extension OrchestraClient {

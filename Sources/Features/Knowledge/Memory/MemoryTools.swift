@@ -38,13 +38,14 @@ struct MemoryTools: Sendable {
     var all: [AgentTool] {
         var recall = AgentTool.builtIn(
             "recall", description: "Searches your long-term memory, and returns the closest facts with their ids.",
+            policy: .readOnly,
             properties: [("query", ["type": "string", "description": "A question, or the words to look for."])],
             required: ["query"]
         ) { (call: Recall, _, task) in try await self.recall(call.query, task) }
         recall.instructions = instructions
         let profile = "Whether the fact matters in every conversation, like a name or a standing preference."
         let remember = AgentTool.builtIn(
-            "remember", description: "Stores one fact in your long-term memory.",
+            "remember", description: "Stores one fact in your long-term memory.", policy: .idempotentPerCall,
             properties: [
                 ("text", ["type": "string", "description": "The fact, as a short sentence that needs no context."]),
                 ("profile", ["type": "boolean", "description": .string(profile)]),
@@ -55,7 +56,7 @@ struct MemoryTools: Sendable {
             return "Stored with the id \(try await send(command, task).id)."
         }
         let forget = AgentTool.builtIn(
-            "forget", description: "Deletes one fact from your long-term memory.",
+            "forget", description: "Deletes one fact from your long-term memory.", policy: .idempotentPerCall,
             properties: [("id", ["type": "string", "description": "The id that recall has returned."])],
             required: ["id"]
         ) { (call: Forget, _, task) in

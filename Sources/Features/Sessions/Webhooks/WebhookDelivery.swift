@@ -89,7 +89,7 @@ package struct WebhookDelivery: Workflow {
             if let keyID, try await !context.isKeyActive(keyID, step: "check key") {
                 return try await disable("The subscription's API key was revoked or has expired.", keyID: keyID)
             }
-            let outcome = try await context.executeActivity(WebhookSender.declaration, self, step: "send")
+            let outcome = try await context.executeActivity(WebhookSender.unconfigured, self, step: "send")
             if outcome == .gone { _ = try await disable(WebhookDelivery.goneReason) }
             return outcome
         } catch is OrchestraError {

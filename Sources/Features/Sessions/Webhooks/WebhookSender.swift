@@ -18,9 +18,19 @@ package struct WebhookSender: Sendable {
 
     private static let requestTimeout = Duration.seconds(15)
 
-    /// Declares the activity to silos and gateways. Workers replace it with the result of ``activity``.
-    package static let declaration = makeActivity { _, _ in
-        throw OrchestraError(.unimplemented, "This process cannot send webhooks.")
+    /// The activity with the default policy and a new client for each attempt, which test clusters run. Workers replace
+    /// it with the ``activity`` of a configured sender.
+    static let unconfigured = makeActivity { delivery, context in
+        let http = HTTPClient()
+        let outcome: Outcome
+        do {
+            outcome = try await WebhookSender(policy: WebhookPolicy(), http: http).attempt(delivery, context)
+        } catch {
+            await http.close()
+            throw error
+        }
+        await http.close()
+        return outcome
     }
 
     private let policy: WebhookPolicy

@@ -82,17 +82,21 @@ struct ActionEndpoint: Sendable {
         return .json(.ok, text: Array(json.utf8))
     }
 
-    /// Handles `POST /v1/approvals/{id}` with the body `{"decision": "approve" | "reject", "note", "edited"}`.
+    /// Handles `POST /v1/approvals/{id}` with the body `{"decision": "approve" | "reject", "note", "edited"}`. For an
+    /// unknown outcome, `"resolution"` can take the place of `"decision"`.
     ///
     /// The id consists of the workflow id, a slash and the step number.
     func decide(_ request: Request, _ context: Routes.Context) async throws -> Response {
         let id = try context.workflowID(isChange: true)
         let (workflow, step) = try ApprovalRequest.parse(id: id)
         context.audit?.note(workflow: workflow, ["approval": id])
-        return try await bodies.members(["decision", "note", "edited", "by"], of: request, context: context) { body in
+        return try await bodies.members(
+            ["decision", "resolution", "note", "edited", "by"], of: request, context: context
+        ) { body in
             let decision = try ActionEndpoint.approval(body)
             context.audit?.note([
-                "decision": decision.isApproved ? "approve" : "reject", "edited": "\(decision.edited != nil)",
+                "decision": decision.resolution?.rawValue ?? (decision.isApproved ? "approve" : "reject"),
+                "edited": "\(decision.edited != nil)",
             ])
             let decided = try await calls.from(context).send(
                 SubmitApproval(step: step, decision), to: workflow, timeout: limits.callTimeout * 2)
@@ -100,7 +104,7 @@ struct ActionEndpoint: Sendable {
                 .ok,
                 .object([
                     ("id", .string(id)), ("decision", .string(decided.isApproved ? "approve" : "reject")),
-                    ("decidedBy", .string(decided.decidedBy)),
+                    ("resolution", .string(decided.resolution?.rawValue)), ("decidedBy", .string(decided.decidedBy)),
                 ]))
         }
     }
@@ -163,6 +167,15 @@ struct ActionEndpoint: Sendable {
 
     /// Reads a decision from the members of a request.
     static func approval(_ body: [String: JSONValue]) throws(Problem) -> Approval {
+        if let name = try body.text("resolution") {
+            guard let resolution = OutcomeResolution(rawValue: name), body["decision"] == nil, body["edited"] == nil
+            else {
+                throw Problem.invalid(
+                    "The member \"resolution\" is invalid.",
+                    #"Set it to "happened", "retry" or "failed", and leave out "decision" and "edited"."#)
+            }
+            return Approval(resolution: resolution, note: try body.text("note"), decidedBy: try body.text("by"))
+        }
         guard let decision = try body.text("decision"), ["approve", "reject"].contains(decision) else {
             throw Problem(
                 .badRequest, code: "invalidArgument", detail: "The member \"decision\" is missing or invalid.",

@@ -190,6 +190,7 @@ extension ChatMessage {
             members.append(("toolCalls", .array(toolCalls.map(\.json))))
         }
         if let toolCallID { members.append(("toolCallId", .string(toolCallID))) }
+        if let toolOutcome { members.append(("outcome", .string(toolOutcome.rawValue))) }
         return .object(members)
     }
 }

@@ -11,6 +11,8 @@ struct EvaluationEndpoint: Sendable {
     let services: UserServices
     /// The application's agents and activities.
     let agents: [Agent]
+    /// The names of the task handlers, which include the scorers.
+    let handlers: Set<String>
 
     private var bodies: RequestBodies { services.bodies }
 
@@ -50,7 +52,7 @@ struct EvaluationEndpoint: Sendable {
             guard (1...Evaluation.maximumCases).contains(last) else {
                 throw Problem.invalid("\"last\" is out of range.", "Use 1 to \(Evaluation.maximumCases).")
             }
-            try evaluation.checkNames(among: agents)
+            try evaluation.checkNames(among: agents, handlers: handlers)
             if evaluation.conversations == nil, evaluation.cases == nil {
                 evaluation.conversations = try await cluster.conversationIDs(
                     of: evaluation.agent, matching: WorkflowFilter(), limit: last)

@@ -171,7 +171,7 @@ struct MCPEndpoint: Sendable {
             return .call(id: id, tool: name, start)
         } catch {
             let reason = (error as? OrchestraError)?.asToolError ?? (error as? Problem)?.detail ?? "\(error)"
-            return .respond(.json(.ok, answer(id, result(reason, isError: true))))
+            return .respond(.json(.ok, answer(id, result(reason, outcome: .failed))))
         }
     }
 
@@ -208,36 +208,43 @@ struct MCPEndpoint: Sendable {
     /// Runs the tool's workflow to completion. A failure becomes an error result, so that the calling model can read
     /// it.
     private func result(of start: StartWorkflow, _ id: String, _ calls: WorkflowCalls) async -> JSONValue {
+        do throws(OrchestraError) {
+            let input = try await calls.offload(input: start.input, of: start.workflow, id: id)
+            _ = try await calls.send(StartWorkflow(start.workflow, input), to: id, timeout: limits.callTimeout * 2)
+        } catch {
+            return result(error.asToolError, outcome: error.isDefiniteRejection ? .failed : .unknown)
+        }
         do {
-            let snapshot = try await cancelWhenGracefulShutdown { try await run(start, id: id, calls: calls) }
-            guard snapshot.status == .completed else { return result(snapshot.error ?? "", isError: true) }
+            let snapshot = try await cancelWhenGracefulShutdown { try await waitForEnd(of: id, calls: calls) }
+            let outcome = ToolOutcome(of: snapshot)
+            guard outcome == .succeeded else { return result(snapshot.error ?? "", outcome: outcome) }
             let output = snapshot.output ?? ""
             let blobs = calls.cluster.blobs(of: id)
             if let blob = BlobReference(output)?.id, try await blobs.info(of: blob).size > limits.maximumBodySize {
                 return result(
-                    "The result is too large for a message. Download it from /v1/blobs/\(blob).", isError: false)
+                    "The result is too large for a message. Download it from /v1/blobs/\(blob).", outcome: .succeeded)
             }
-            return result(try await blobs.resolve(output), isError: false)
+            return result(try await blobs.resolve(output), outcome: .succeeded)
         } catch {
-            let reason = (error as? OrchestraError)?.asToolError
-            return result(reason ?? "This gateway is shutting down. The workflow \(id) continues.", isError: true)
+            guard let error = error as? OrchestraError else {
+                return result("This gateway is shutting down. The workflow \(id) continues.", outcome: .unknown)
+            }
+            return result(error.asToolError, outcome: .unknown)
         }
     }
 
-    private func result(_ text: String, isError: Bool) -> JSONValue {
+    private func result(_ text: String, outcome: ToolOutcome) -> JSONValue {
         var members: [JSONValue.Member] = [
             ("resultType", "complete"), ("content", [["type": "text", "text": .string(text)]]),
-            ("isError", .bool(isError)),
+            ("isError", .bool(outcome != .succeeded)), ("_meta", ["orchestra/outcome": .string(outcome.rawValue)]),
         ]
-        if !isError, text.hasPrefix("{"), let value = try? JSONValue(parsing: Array(text.utf8)) {
+        if outcome == .succeeded, text.hasPrefix("{"), let value = try? JSONValue(parsing: Array(text.utf8)) {
             members.append(("structuredContent", value))
         }
         return .object(members)
     }
 
-    private func run(_ start: StartWorkflow, id: String, calls: WorkflowCalls) async throws -> WorkflowSnapshot {
-        let input = try await calls.offload(input: start.input, of: start.workflow, id: id)
-        _ = try await calls.send(StartWorkflow(start.workflow, input), to: id, timeout: limits.callTimeout * 2)
+    private func waitForEnd(of id: String, calls: WorkflowCalls) async throws -> WorkflowSnapshot {
         let end = ContinuousClock.now + MCPEndpoint.timeout
         while true {
             do throws(OrchestraError) {
@@ -296,7 +303,7 @@ private struct MCPTool: Sendable {
         }
         // Leave out the conversation workflows and schedules. A schedule never finishes, so its caller would wait
         // forever.
-        let own = ConversationParts.workflows.map { $0.name } + [Schedule.name]
+        let own = Application.conversations.workflows.map { $0.name } + [Schedule.name]
         for workflow in workflows where !own.contains(workflow.name) {
             tools.append(
                 MCPTool(

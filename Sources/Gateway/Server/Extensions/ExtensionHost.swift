@@ -2,13 +2,8 @@ import HTTPTypes
 import Hummingbird
 import Logging
 import OrchestraCore
-package import OrchestraGrains
+import OrchestraGrains
 import ServiceLifecycle
-
-/// The built-in grains that gateway extensions need.
-package enum ExtensionParts {
-    package static let grains: [any Grain.Type] = [ServiceLease.self, WebhookReceipt.self]
-}
 
 /// Creates a gateway's extensions, registers their routes and supervises their services.
 struct ExtensionHost: Sendable {

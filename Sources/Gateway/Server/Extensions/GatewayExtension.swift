@@ -1,3 +1,4 @@
+public import OrchestraAgents
 public import OrchestraGrains
 
 /// HTTP routes and a long-running service that an application adds to its gateways.
@@ -50,4 +51,29 @@ extension GatewayExtension {
     public var routes: [GatewayRoute] { [] }
     /// The default service, which returns immediately.
     public func run() async throws {}
+}
+
+extension Application {
+    /// The built-in feature that all gateway extensions need.
+    package static let gatewayExtensionSupport = Application(internalGrains: [ServiceLease.self, WebhookReceipt.self])
+
+    private struct ExtensionComponent: ApplicationComponent {
+        var type: any GatewayExtension.Type
+    }
+
+    /// Returns the application with routes and services for its gateways. The built-in `discord` extension is always
+    /// included.
+    ///
+    /// - Parameter types: The types of the extensions.
+    public func addingGatewayExtensions(_ types: [any GatewayExtension.Type]) -> Application {
+        var application = self
+        application.components += types.map(ExtensionComponent.init)
+        application.internalGrains += types.flatMap { $0.grains }
+        return application
+    }
+
+    /// The types of the application's gateway extensions.
+    package var gatewayExtensions: [any GatewayExtension.Type] {
+        components(ofType: ExtensionComponent.self).map(\.type)
+    }
 }

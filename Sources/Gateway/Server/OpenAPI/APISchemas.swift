@@ -174,6 +174,7 @@ enum APISchemas {
                     [
                         ("id", text), ("workflowId", text), ("step", text), ("title", text), ("details", text),
                         ("approvers", text), ("since", time), ("deadline", time), ("pastDecisions", pastDecisions),
+                        ("kind", ["enum": ["approval", "unknownOutcome"]]), ("error", textOrNull),
                         ("requester", textOrNull), ("tool", textOrNull),
                     ], required: ["id", "workflowId", "title", "approvers"])
             ),
@@ -191,13 +192,14 @@ enum APISchemas {
                 object(
                     [
                         ("decision", ["enum": ["approve", "reject"]]), ("note", textOrNull), ("edited", textOrNull),
-                        ("by", textOrNull),
-                    ], required: ["decision"], isClosed: true)
+                        ("resolution", ["enum": ["happened", "retry", "failed"]]), ("by", textOrNull),
+                    ], required: [], isClosed: true)
             ),
             (
                 "Decided",
                 object(
-                    [("id", text), ("decision", text), ("decidedBy", textOrNull)], required: ["id", "decision"])
+                    [("id", text), ("decision", text), ("resolution", textOrNull), ("decidedBy", textOrNull)],
+                    required: ["id", "decision"])
             ),
             (
                 "Problem",

@@ -43,7 +43,7 @@ struct SocketRequest {
             case .send: ["conversationId", "agent", "text", "attachments", "message", "ifBusy"]
             case .start: ["workflow", "input", "idempotencyKey"]
             case .cancel: ["workflowId"]
-            case .decide: ["approvalId", "decision", "note", "edited", "idempotencyKey"]
+            case .decide: ["approvalId", "decision", "resolution", "note", "edited", "idempotencyKey"]
             case .markRead: ["sequences", "through", "group"]
             }
         }

@@ -1,4 +1,5 @@
 import ArgumentParser
+import OrchestraAssembly
 import OrchestraNode
 
 /// `orchestra agent`: a worker that runs agents.
@@ -31,7 +32,7 @@ struct AgentCommand: ApplicationCommand {
     @OptionGroup(title: "Configuration") var options: ConfigurationOptions
     @OptionGroup(visibility: .hidden) var supervision: SupervisionOptions
 
-    func run(_ application: Orchestra) async throws {
+    func run(_ application: AssembledApplication) async throws {
         let flags =
             connections.flags + node.flags + client.flags + [
                 .init(ConfigurationKeys.agentPool, spelling: "--pool", value: pool),

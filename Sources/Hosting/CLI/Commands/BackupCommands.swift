@@ -1,6 +1,7 @@
 import ArgumentParser
 import Foundation
 import Logging
+import OrchestraAssembly
 import OrchestraAvroRegistry
 import OrchestraBackup
 import OrchestraCore
@@ -29,7 +30,7 @@ struct BackupCommand: ApplicationCommand {
     @OptionGroup var cluster: SiloOptions
     @OptionGroup(title: "Connections") var connections: ConnectionOptions
 
-    func run(_ application: Orchestra) async throws {
+    func run(_ application: AssembledApplication) async throws {
         let configuration = try cluster.options.load(connections.flags)
         let directory = DataDirectory(path: configuration[ConfigurationKeys.dataDirectory])
         let isRunning = cluster.silo != nil || ClusterState.ifRunning(on: directory) != nil
@@ -73,7 +74,7 @@ struct RestoreCommand: ApplicationCommand {
     @OptionGroup(title: "Configuration") var options: ConfigurationOptions
     @OptionGroup(title: "Connections") var connections: ConnectionOptions
 
-    func run(_ application: Orchestra) async throws {
+    func run(_ application: AssembledApplication) async throws {
         let configuration = try options.load(connections.flags)
         let summary = try Restore.verify(path)
         guard !check else { return Console.print("\(path) is intact. It has \(summary.contents).") }
@@ -108,7 +109,7 @@ extension ClusterStorage {
     /// Runs `body` with the configured storage. The local broker or registry runs in this process if it is needed and
     /// `up` is not running.
     fileprivate static func with<Value>(
-        _ configuration: ResolvedConfiguration, of application: Orchestra,
+        _ configuration: ResolvedConfiguration, of application: AssembledApplication,
         _ body: (ClusterStorage, KafkaConfiguration, SchemaRegistryClient) async throws -> Value
     ) async throws -> Value {
         let context = NodeContext(role: "backup", configuration: configuration, logger: quiet)

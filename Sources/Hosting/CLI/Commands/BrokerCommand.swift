@@ -1,4 +1,5 @@
 import ArgumentParser
+import OrchestraAssembly
 import OrchestraNode
 
 /// `orchestra broker`: runs the local Kafka-compatible broker and schema registry.
@@ -44,7 +45,7 @@ struct BrokerCommand: ApplicationCommand {
         }
     }
 
-    func run(_ application: Orchestra) async throws {
+    func run(_ application: AssembledApplication) async throws {
         let flags: [ConfigurationFlag?] = [
             .init(ConfigurationKeys.brokerListen, spelling: "--listen", value: listen),
             .init(ConfigurationKeys.brokerFsync, spelling: "--fsync", value: fsync ? "on" : nil),

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Foundation
 import Logging
+import OrchestraAssembly
 import OrchestraCore
 import OrchestraGrains
 import OrchestraNode
@@ -53,7 +54,7 @@ struct CallCommand: ApplicationCommand {
         try payload.validateJSON("The payload")
     }
 
-    func run(_ application: Orchestra) async throws {
+    func run(_ application: AssembledApplication) async throws {
         let identity = try GrainID(parsing: grain)
         let request = GrainCallRequest(
             requestID: requestID ?? GeneratedRequestID.make(for: cluster.timeLeft), grain: identity,
@@ -73,7 +74,7 @@ extension CallCommand {
     /// Returns whether the method is a command or a query. The flags take precedence over the application's grain
     /// definitions.
     func kind(
-        of type: GrainType, in application: Orchestra = Orchestra()
+        of type: GrainType, in application: AssembledApplication
     ) throws(OrchestraError) -> GrainCallRequest.Kind {
         if command { return .command }
         if query { return .query }

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Foundation
 import OrchestraAgents
+import OrchestraAssembly
 import OrchestraCore
 import OrchestraEvaluations
 import OrchestraGrains
@@ -84,7 +85,7 @@ struct EvalCommand: ApplicationCommand {
         }
     }
 
-    func run(_ application: Orchestra) async throws {
+    func run(_ application: AssembledApplication) async throws {
         var evaluation = Evaluation(agent: agent)
         evaluation.cases = try selection.dataset.map { try EvaluationCase.parse(dataset: EvalCommand.read($0)) }
         evaluation.instructions = try instructions.map(EvalCommand.read)
@@ -95,7 +96,7 @@ struct EvalCommand: ApplicationCommand {
         evaluation.judgeModel = judgeModel
         evaluation.budget = budget.map(Money.units)
         evaluation.concurrency = concurrency
-        try evaluation.checkNames(among: application.agents)
+        try evaluation.checkNames(among: application.allAgents, handlers: Set(application.routes.keys))
         let client = try await cluster.client().restricted(to: selection.tenant)
         evaluation.conversations = try await selection.conversations(of: agent, client)
         if let export { return try await write(evaluation.conversations ?? [], to: export, client) }

@@ -1,4 +1,5 @@
 import ArgumentParser
+import OrchestraAssembly
 import OrchestraNode
 
 /// `orchestra gateway`: runs a node that serves the HTTP API.
@@ -26,7 +27,7 @@ struct GatewayCommand: ApplicationCommand {
     @OptionGroup(title: "Configuration") var options: ConfigurationOptions
     @OptionGroup(visibility: .hidden) var supervision: SupervisionOptions
 
-    func run(_ application: Orchestra) async throws {
+    func run(_ application: AssembledApplication) async throws {
         let flags =
             connections.flags + node.flags + client.flags + [
                 .init(ConfigurationKeys.gatewayListen, spelling: "--listen", value: listen),

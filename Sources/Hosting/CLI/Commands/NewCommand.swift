@@ -266,8 +266,7 @@ struct ApplicationTemplate {
 
         @main
         struct \(name)App: OrchestraApplication {
-            static let workflows: [any Workflow.Type] = [Announcement.self]
-            static let agents = [writer]
+            static let application = Application(workflows: [Announcement.self], agents: [writer])
         }
 
         """
@@ -282,8 +281,8 @@ struct ApplicationTemplate {
 
         @Suite struct AnnouncementTests {
             private func makeCluster() async throws -> TestCluster {
-                try await TestCluster(
-                    workflows: [Announcement.self], agents: [Agent("writer") { "Hooray! \\($0.input)" }])
+                let writer = Agent("writer") { "Hooray! \\($0.input)" }
+                return try await TestCluster(\(name)App.application.replacing(agents: [writer]))
             }
 
             @Test func returnsApprovedDraft() async throws {

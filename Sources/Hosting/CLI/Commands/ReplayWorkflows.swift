@@ -1,4 +1,5 @@
 import ArgumentParser
+import OrchestraAssembly
 import OrchestraCore
 import OrchestraGrains
 import OrchestraNode
@@ -23,7 +24,7 @@ struct ReplayWorkflows: ApplicationCommand {
 
     @OptionGroup var cluster: SiloOptions
 
-    func run(_ application: Orchestra) async throws {
+    func run(_ application: AssembledApplication) async throws {
         let check = try WorkflowReplayer(
             await cluster.client(), application.workflows)
         let report = try await check.run(named: workflow, timeout: cluster.timeLeft)

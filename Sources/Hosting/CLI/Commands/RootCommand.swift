@@ -1,12 +1,14 @@
 import ArgumentParser
 import Foundation
+import OrchestraAgents
+import OrchestraAssembly
 import OrchestraCore
 import OrchestraNode
 
 /// A command that needs the application. It receives the application as an argument, because the argument parser
 /// creates the commands.
 protocol ApplicationCommand: AsyncParsableCommand {
-    func run(_ application: Orchestra) async throws
+    func run(_ application: AssembledApplication) async throws
 }
 
 /// The command line of an application: `orchestra`, or the application's own executable.
@@ -49,12 +51,19 @@ struct RootCommand: AsyncParsableCommand {
     /// Parses and runs a command, and prints any error.
     ///
     /// - Returns: The exit status.
-    static func run(arguments: [String], of application: Orchestra) async -> Int32 {
+    static func run(arguments: [String], of definition: Application) async -> Int32 {
+        let application: AssembledApplication
+        do {
+            application = try definition.assembledForNodes()
+        } catch {
+            Console.printError("error: \(describe(error))")
+            return ExitStatus.badConfiguration
+        }
         do {
             try checkCommandNames(in: arguments)
             var command = try parseAsRoot(arguments)
             if let applicationCommand = command as? any ApplicationCommand {
-                try await applicationCommand.run(application.addingAgents(inFolder: "agents"))
+                try await applicationCommand.run(definition.addingAgents(inFolder: "agents").assembledForNodes())
             } else if var asyncCommand = command as? any AsyncParsableCommand {
                 try await asyncCommand.run()
             } else {
@@ -87,7 +96,7 @@ struct RootCommand: AsyncParsableCommand {
     /// Prints an error.
     ///
     /// - Returns: The exit status for the error.
-    private static func report(_ error: any Error, _ application: Orchestra) -> Int32 {
+    private static func report(_ error: any Error, _ application: AssembledApplication) -> Int32 {
         switch error {
         case let failure as CommandFailure:
             return failure.status

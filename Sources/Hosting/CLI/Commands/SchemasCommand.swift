@@ -1,6 +1,7 @@
 import ArgumentParser
 import Foundation
 import OrchestraAgents
+import OrchestraAssembly
 import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
@@ -89,7 +90,7 @@ struct SchemasCommand: ParsableCommand {
             }
         }
 
-        func run(_ application: Orchestra) async throws {
+        func run(_ application: AssembledApplication) async throws {
             let configuration = try options.load(connections.flags)
             let http = HTTPClient()
             let url = registryURL(configuration)
@@ -135,10 +136,10 @@ struct SchemasCommand: ParsableCommand {
         }
 
         private func registerAll(
-            of application: Orchestra, at registry: SchemaRegistryClient, names: ClusterNames
+            of application: AssembledApplication, at registry: SchemaRegistryClient, names: ClusterNames
         ) async throws {
             let codec = RecordCodec(registry: registry, names: names)
-            let workflows = try WorkflowCatalog(application.workflows, agents: application.agents.routes)
+            let workflows = try WorkflowCatalog(application.workflows, routes: application.routes)
             let catalog = try GrainCatalog(workflows.hosting(application.grains), codec: codec, limits: GrainLimits())
             try await Silo.registerSchemas(catalog, codec)
         }

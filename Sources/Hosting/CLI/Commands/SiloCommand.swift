@@ -1,4 +1,5 @@
 import ArgumentParser
+import OrchestraAssembly
 import OrchestraNode
 
 /// `orchestra silo`: a node that owns grains.
@@ -20,7 +21,7 @@ struct SiloCommand: ApplicationCommand {
     @OptionGroup(title: "Configuration") var options: ConfigurationOptions
     @OptionGroup(visibility: .hidden) var supervision: SupervisionOptions
 
-    func run(_ application: Orchestra) async throws {
+    func run(_ application: AssembledApplication) async throws {
         let flags =
             connections.flags + node.flags + [.init(ConfigurationKeys.siloListen, spelling: "--listen", value: listen)]
         try await NodeProcess.run(

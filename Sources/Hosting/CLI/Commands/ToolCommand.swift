@@ -1,5 +1,6 @@
 import ArgumentParser
 import OrchestraAgents
+import OrchestraAssembly
 import OrchestraCore
 import OrchestraGrains
 import OrchestraModels
@@ -21,7 +22,7 @@ struct ToolCommand: AsyncParsableCommand {
 
         @OptionGroup var cluster: SiloOptions
 
-        func run(_ application: Orchestra) async throws {
+        func run(_ application: AssembledApplication) async throws {
             let pauses = try await cluster.client().pausedTools()
             let rows = application.toolNames.union(pauses.map(\.tool)).sorted().map { name in
                 let pause = pauses.first { $0.tool == name }
@@ -44,7 +45,7 @@ struct ToolCommand: AsyncParsableCommand {
 
         @OptionGroup var cluster: SiloOptions
 
-        func run(_ application: Orchestra) async throws {
+        func run(_ application: AssembledApplication) async throws {
             try await cluster.client().pauseTool(name, reason: reason)
             Console.print("Paused \(name). Running calls finish, and new calls wait.")
             // The tool can belong to an MCP server or to another build, so this is not an error.
@@ -69,6 +70,6 @@ struct ToolCommand: AsyncParsableCommand {
     }
 }
 
-extension Orchestra {
-    fileprivate var toolNames: Set<String> { Set(agents.flatMap(\.ownTools).map(\.name)) }
+extension AssembledApplication {
+    fileprivate var toolNames: Set<String> { Set(allAgents.flatMap(\.ownTools).map(\.name)) }
 }

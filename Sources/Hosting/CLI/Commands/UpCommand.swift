@@ -1,6 +1,7 @@
 import ArgumentParser
 import Foundation
 import OrchestraAgents
+import OrchestraAssembly
 import OrchestraCore
 import OrchestraHTTPClient
 import OrchestraModels
@@ -50,7 +51,7 @@ struct UpCommand: ApplicationCommand {
         guard (1...16).contains(gateways) else { throw ValidationError("--gateways must be from 1 to 16.") }
     }
 
-    func run(_ application: Orchestra) async throws {
+    func run(_ application: AssembledApplication) async throws {
         // The process that reads the output can exit first, as when Ctrl-C interrupts `up | tee log`. The cluster must
         // still shut down gracefully.
         signal(SIGPIPE, SIG_IGN)

@@ -1,5 +1,6 @@
 import Foundation
 import OrchestraAgents
+import OrchestraAssembly
 import OrchestraCore
 import OrchestraNode
 import OrchestraSilo
@@ -18,10 +19,11 @@ struct StartupBanner {
     /// The name of the sample workflow of the `orchestra` executable.
     private static let sampleName = "orchestra-sample"
 
-    init(_ application: Orchestra) {
+    init(_ application: AssembledApplication) {
         agent = application.agents.first(where: \.holdsConversations)?.name
-        hasSample = application.ownWorkflows.contains { $0.name == StartupBanner.sampleName }
-        guard let workflow = application.ownWorkflows.first(where: { $0.name != StartupBanner.sampleName }) else {
+        hasSample = application.definition.workflows.contains { $0.name == StartupBanner.sampleName }
+        guard let workflow = application.definition.workflows.first(where: { $0.name != StartupBanner.sampleName })
+        else {
             let text = "Kafka is a log. Grains are actors. Agents do the work."
             title = "Summarize a text:"
             arguments = FileManager.default.fileExists(atPath: "README.md") ? "--file README.md" : text.shellQuoted

@@ -2,6 +2,7 @@ import ArgumentParser
 import Foundation
 import Logging
 import OrchestraAgents
+import OrchestraAssembly
 import OrchestraCore
 import OrchestraGrains
 import OrchestraHTTPClient
@@ -28,7 +29,7 @@ struct DoctorCommand: ApplicationCommand {
 
     @OptionGroup(title: "Configuration") var options: ConfigurationOptions
 
-    func run(_ application: Orchestra) async throws {
+    func run(_ application: AssembledApplication) async throws {
         let configuration = try options.load()
         var findings: [Finding] = []
         func report(_ more: [Finding]) {

@@ -1,4 +1,5 @@
 import OrchestraAgents
+import OrchestraAssembly
 import OrchestraCore
 import OrchestraHTTPClient
 import OrchestraModels
@@ -11,10 +12,10 @@ enum ModelCheck {
     private static let code = "7301"
 
     static func run(
-        configuration: ResolvedConfiguration, application: Orchestra, http: HTTPClient,
+        configuration: ResolvedConfiguration, application: AssembledApplication, http: HTTPClient,
         report: ([Finding]) -> Void
     ) async {
-        for agent in application.agents {
+        for agent in application.allAgents {
             report(
                 agent.mcpServers.filter { !configuration.mcpServerNames.contains($0) }.map { server in
                     Finding(
@@ -29,7 +30,7 @@ enum ModelCheck {
         } catch {
             return report([Finding(.error, error.message, nextStep: error.nextStep)])
         }
-        report(catalog.problems(of: application.agents).map { Finding(.error, $0) })
+        report(catalog.problems(of: application.allAgents).map { Finding(.error, $0) })
         if catalog.defaultModel is ExtractiveSummaryModel {
             report([
                 Finding(.ok, "The default model is the built-in summarizer. Set agent.model to use a language model.")
@@ -37,7 +38,7 @@ enum ModelCheck {
         }
         if !configuration.hasModelPrices {
             report(
-                application.agents.filter(\.limitsCost).map { agent in
+                application.allAgents.filter(\.limitsCost).map { agent in
                     Finding(
                         .warning, "The agent \(agent.name) has a cost limit, but no model prices are configured here.",
                         nextStep: "Set agent.prices on its workers. Without a price, every message fails.")
@@ -46,7 +47,7 @@ enum ModelCheck {
         report(await checkEmbeddings(configuration: configuration, application: application, catalog: catalog))
         var checked: Set<String> = []
         var references: Set<String?> = []
-        for reference in catalog.names + application.agents.flatMap(\.modelReferences) + [nil] {
+        for reference in catalog.names + application.allAgents.flatMap(\.modelReferences) + [nil] {
             guard references.insert(reference).inserted else { continue }
             var client: (any ChatCompletion)?
             do { if let reference { client = try catalog.client(for: reference) } } catch { continue }
@@ -61,7 +62,7 @@ enum ModelCheck {
     }
 
     private static func checkEmbeddings(
-        configuration: ResolvedConfiguration, application: Orchestra, catalog: ModelCatalog
+        configuration: ResolvedConfiguration, application: AssembledApplication, catalog: ModelCatalog
     ) async -> [Finding] {
         do {
             guard let model = try configuration.embeddingModel(of: application, among: catalog) else { return [] }

@@ -1,3 +1,5 @@
+import OrchestraAgents
+package import OrchestraAssembly
 package import OrchestraCore
 import OrchestraTransport
 import OrchestraWorkflows
@@ -13,7 +15,7 @@ extension Node {
     ///
     /// The broker creates an external topic of the application when a producer first writes to it.
     package static func broker(
-        of application: Orchestra, _ context: NodeContext, runsKafka: Bool = true, runsRegistry: Bool = true
+        of application: AssembledApplication, _ context: NodeContext, runsKafka: Bool = true, runsRegistry: Bool = true
     ) throws -> Node {
         #if LocalBroker
             let address = context.configuration[ConfigurationKeys.brokerListen]
@@ -23,7 +25,7 @@ extension Node {
             configuration.syncsToDisk = context.configuration[ConfigurationKeys.brokerFsync] == "on"
             configuration.transactionalIDExpiration =
                 context.configuration[ConfigurationKeys.brokerTransactionalIDExpiration]
-            configuration.autoCreatedTopics = Set(application.topics.map(\.topic))
+            configuration.autoCreatedTopics = Set(application.definition.topics.map(\.topic))
             let broker = try LocalBroker(configuration, logger: context.logger("broker"))
             var services: [any Service] = runsKafka ? [broker] : []
             var registry: LocalRegistry?

@@ -1,5 +1,7 @@
 import OrchestraAgents
+import OrchestraAssembly
 import OrchestraCore
+import OrchestraGateway
 import OrchestraGrains
 import OrchestraMembership
 import OrchestraMembershipNetwork
@@ -122,7 +124,9 @@ final class ClusterSilos: Service, SiloNetwork, GrainCallHandler {
     /// The grain types whose handlers belong to the runtime. The circuit breaker covers all others.
     private static let runtimeGrains = Set(
         [WorkflowGrain.type, SiloMessage.grainType, ScheduleRegistry.type, IsKeyActive.grainType]
-            + Orchestra.runtimeGrains.map { $0.type })
+            + (AssembledApplication.builtIn.internalGrains + Application.gatewayExtensionSupport.internalGrains).map {
+                $0.type
+            })
 
     /// Calls a grain of the application, unless such calls have been crashing silos.
     private func handleWithBreaker(_ request: GrainCallRequest) async throws(OrchestraError) -> GrainCallReply {

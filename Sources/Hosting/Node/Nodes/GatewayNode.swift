@@ -1,6 +1,7 @@
 import Foundation
 import Logging
 import OrchestraAgents
+package import OrchestraAssembly
 import OrchestraAvro
 import OrchestraAvroRegistry
 import OrchestraCore
@@ -16,7 +17,7 @@ import OrchestraWorkflows
 
 extension Node {
     /// Creates a gateway node, which serves the application's HTTP API.
-    package static func gateway(of application: Orchestra, _ context: NodeContext) throws -> Node {
+    package static func gateway(of application: AssembledApplication, _ context: NodeContext) throws -> Node {
         let address = context.configuration[ConfigurationKeys.gatewayListen]
         let generation = try context.nextGeneration()
         let http = HTTPClient()
@@ -46,17 +47,15 @@ extension Node {
         let rate = context.configuration[ConfigurationKeys.gatewayRate]
         configuration.limits.requestsPerSecond = rate > 0 ? rate : nil
         configuration.spans = context.spans
-        configuration.agents = application.agents.filter { !$0.isActivity }
-        configuration.activities = application.agents.filter(\.isActivity)
-        configuration.pools = Dictionary(application.agents.filter(\.isActivity).map { ($0.name, $0.pool) }) {
-            first, _ in first
-        }
+        configuration.agents = application.agents
+        configuration.helperAgents = application.helperAgents
+        configuration.pools = application.routes.mapValues(\.pool)
         // Do not expose the runtime's own grains. They hold payments, limits and other callers' conversations.
-        let own = Set([WorkflowGrain.type] + application.hiddenGrains.map { $0.type })
+        let own = Set([WorkflowGrain.type] + application.internalGrains.map { $0.type })
         configuration.grains = application.grainMethods.filter { !own.contains($0.key) }
         configuration.blobStore = context.configuration.makeBlobStore()
         let client = OrchestraClient(handler: silos, blobStore: configuration.blobStore)
-        configuration.extensions = application.gatewayExtensions
+        configuration.extensions = application.definition.gatewayExtensions
         configuration.extensionSettings = context.configuration[ConfigurationKeys.extensions]
         configuration.webhooks = context.configuration.webhookPolicy
         configuration.version = orchestraVersion

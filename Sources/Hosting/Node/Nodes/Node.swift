@@ -9,7 +9,7 @@ public import ServiceLifecycle
 /// responsible for process-wide setup, such as signal handling and logging.
 ///
 /// ```swift
-/// let node = try Orchestra(workflows: [Order.self]).silo(["silo.partitions": "32"])
+/// let node = try Application(workflows: [Order.self]).silo(["silo.partitions": "32"])
 /// try await ServiceGroup(services: [node], gracefulShutdownSignals: [.sigterm], logger: logger).run()
 /// ```
 public struct Node: Service, CustomStringConvertible {

@@ -1,4 +1,5 @@
 import OrchestraAgents
+package import OrchestraAssembly
 import OrchestraBlobStores
 import OrchestraCore
 import OrchestraGateway
@@ -33,12 +34,7 @@ private struct ObserverService: Service {
 
 extension Node {
     /// Creates a silo node, which owns a share of the partitions and runs the application's grains.
-    package static func silo(of application: Orchestra, _ context: NodeContext) throws -> Node {
-        for name in application.ownWorkflows.map({ $0.name }) where name.hasPrefix(WorkflowGrain.internalPrefix) {
-            throw OrchestraError(
-                .badConfiguration, "The workflow name \"\(name)\" is reserved.",
-                nextStep: "Use a name that does not start with \"\(WorkflowGrain.internalPrefix)\".")
-        }
+    package static func silo(of application: AssembledApplication, _ context: NodeContext) throws -> Node {
         let address = context.configuration[ConfigurationKeys.siloListen]
         let generation = try context.nextGeneration()
         let http = HTTPClient()
@@ -65,11 +61,12 @@ extension Node {
         configuration.acceptsInputGaps = context.configuration[ConfigurationKeys.siloInputGaps] == "accept"
         configuration.limits.idleTime = context.configuration[ConfigurationKeys.siloIdleTime]
         configuration.limits.quotas = TenantQuotas(context.configuration)
-        configuration.limits.externalTopics = Set(application.topics.filter { $0.prepare == nil }.map(\.topic))
+        configuration.limits.externalTopics = Set(
+            application.definition.topics.filter { $0.prepare == nil }.map(\.topic))
         configuration.serviceIdentity = context.serviceIdentity
         let observer = SessionObserver()
         let workflows = try WorkflowCatalog(
-            application.workflows, agents: application.agents.routes,
+            application.workflows, routes: application.routes,
             retention: context.configuration[ConfigurationKeys.workflowRetention],
             idleRetention: context.configuration.optional(ConfigurationKeys.conversationRetention).map {
                 [Conversation.name: $0]

@@ -1,6 +1,7 @@
 import Foundation
 import Logging
 package import OrchestraAgents
+package import OrchestraAssembly
 package import OrchestraCore
 import OrchestraGrains
 package import OrchestraHTTPClient
@@ -15,17 +16,17 @@ import OrchestraWorkflows
 
 extension Node {
     /// Creates a worker node, which runs the agents and activities that belong to its pool.
-    package static func worker(of application: Orchestra, _ context: NodeContext) throws -> Node {
+    package static func worker(of application: AssembledApplication, _ context: NodeContext) throws -> Node {
         let pool = context.configuration[ConfigurationKeys.agentPool]
-        var agents = try application.agents(of: pool)
+        var handlers = try application.taskHandlers(of: pool)
         let concurrency = context.configuration.optional(ConfigurationKeys.agentConcurrency)
         // The agents' concurrency is the only limit on model calls. A task can make several requests at once.
-        let slots = agents.reduce(0) {
+        let slots = handlers.reduce(0) {
             $0 + AgentWorkerConfiguration.concurrency(of: $1, configured: concurrency)
         }
         let http = HTTPClient(HTTPClient.Configuration(maximumConcurrentRequests: 4 * slots + 1_024))
-        let webhooks = Agent(WebhookSender(policy: context.configuration.webhookPolicy, http: http).activity)
-        agents = agents.map { $0.name == webhooks.name ? webhooks : $0 }
+        let webhooks = TaskHandler(WebhookSender(policy: context.configuration.webhookPolicy, http: http).activity)
+        handlers = handlers.map { $0.name == webhooks.name ? webhooks : $0 }
         let generation = try context.nextGeneration()
         let membership = try context.makeMembership(
             role: .agent, generation: generation,
@@ -36,6 +37,7 @@ extension Node {
         let calls = CallClient(network: membership.network)
         silos.use(calls)
         let owners = TaskOwners(handler: silos)
+        let agents = application.allAgents.filter { $0.pool == pool }
         var kernel = try makeKernel(for: application, agents: agents, context: context, http: http)
         let internalHosts = context.configuration.optional(ConfigurationKeys.agentInternalHosts) ?? []
         let servers = context.configuration[ConfigurationKeys.mcpServers].map { name, place in
@@ -61,10 +63,10 @@ extension Node {
         }
         configuration.drainTimeout = context.drainTimeout
         configuration.mayAddPartitions = !application.consumes(pool.topic)
-        if pool == .default { configuration.routes = application.topics }
+        if pool == .default { configuration.routes = application.definition.topics }
         configuration.serviceIdentity = context.serviceIdentity
         let worker = try AgentWorker(
-            configuration, agents: agents, codec: context.makeCodec(http: http), logger: context.logger("agent"))
+            configuration, handlers: handlers, codec: context.makeCodec(http: http), logger: context.logger("agent"))
         let admin = context.makeAdminServer(membership, isReady: { worker.isReady })
         return Node(
             name: context.nodeID, client: client,
@@ -84,7 +86,7 @@ extension Node {
     }
 
     private static func makeKernel(
-        for application: Orchestra, agents: [Agent], context: NodeContext, http: HTTPClient
+        for application: AssembledApplication, agents: [Agent], context: NodeContext, http: HTTPClient
     ) throws(OrchestraError) -> Kernel {
         let models = try context.configuration.models(of: application, http: http)
         context.logger.info("Using model \(models.summary)")
@@ -98,7 +100,7 @@ extension Node {
             kernel.catalog = models
             kernel.embeddingModel = embeddingModel
             kernel.embeddingReference = context.configuration.optional(ConfigurationKeys.agentEmbeddingModel)
-            kernel.use(application.vectorStore)
+            kernel.use(application.definition.vectorStore)
             return kernel
         } catch {
             throw OrchestraError(.badConfiguration, error.message, nextStep: error.nextStep)
@@ -110,11 +112,11 @@ extension ResolvedConfiguration {
     /// Returns the models that the application, the configuration and the environment provide.
     ///
     /// - Throws: ``OrchestraError`` with `badConfiguration` if the settings of a model are invalid.
-    package func models(of application: Orchestra, http: HTTPClient) throws(OrchestraError) -> ModelCatalog {
+    package func models(of application: AssembledApplication, http: HTTPClient) throws(OrchestraError) -> ModelCatalog {
         do throws(ModelError) {
             return try ModelCatalog(
                 settings: self[ConfigurationKeys.models], selected: optional(ConfigurationKeys.agentModel),
-                embedding: optional(ConfigurationKeys.agentEmbeddingModel), own: application.model,
+                embedding: optional(ConfigurationKeys.agentEmbeddingModel), own: application.definition.model,
                 environment: ProcessInfo.processInfo.environment, http: http)
         } catch {
             throw OrchestraError(.badConfiguration, error.message, nextStep: error.nextStep)
@@ -125,10 +127,12 @@ extension ResolvedConfiguration {
     ///
     /// - Throws: ``OrchestraError`` with `badConfiguration` if `agent.embedding.model` names no reachable model.
     package func embeddingModel(
-        of application: Orchestra, among models: ModelCatalog
+        of application: AssembledApplication, among models: ModelCatalog
     ) throws(OrchestraError) -> (any EmbeddingModel)? {
-        guard application.embeddingModel == nil, let reference = optional(ConfigurationKeys.agentEmbeddingModel) else {
-            return application.embeddingModel
+        guard application.definition.embeddingModel == nil,
+            let reference = optional(ConfigurationKeys.agentEmbeddingModel)
+        else {
+            return application.definition.embeddingModel
         }
         do throws(ModelError) {
             return try models.embeddingModel(reference)

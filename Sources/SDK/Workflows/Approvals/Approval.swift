@@ -11,6 +11,8 @@ public struct Approval: Codable, Sendable, Hashable {
     public var edited: String?
     /// The approver's name. It is `nil` after a timeout, and when an unauthenticated approver gave no name.
     public var decidedBy: String?
+    /// For a request about an unknown outcome, the answer. It is `nil` for other requests and after a timeout.
+    public internal(set) var resolution: OutcomeResolution?
     var timedOut: Bool?
 
     /// Whether the request timed out, so that its escalation policy made the decision instead of a person.
@@ -30,11 +32,57 @@ public struct Approval: Codable, Sendable, Hashable {
         self.decidedBy = decidedBy
     }
 
+    /// Creates the answer to a request about an unknown outcome. See ``ApprovalRequest/Kind/unknownOutcome(error:)``.
+    ///
+    /// - Parameters:
+    ///   - resolution: What became of the action.
+    ///   - note: A comment, such as a booking number. The default is none.
+    ///   - decidedBy: The person's name. The cluster replaces it with the name of an authenticated user.
+    public init(resolution: OutcomeResolution, note: String? = nil, decidedBy: String? = nil) {
+        self.init(isApproved: resolution == .happened, note: note, decidedBy: decidedBy)
+        self.resolution = resolution
+    }
+
+    /// Returns the decision as it is recorded for a request of the given kind.
+    ///
+    /// For an unknown outcome, a plain approval means that the action happened, and a rejection means to retry it.
+    ///
+    /// - Throws: ``OrchestraError`` with `invalidArgument` if the decision does not fit the request.
+    func checked(for kind: ApprovalRequest.Kind) throws(OrchestraError) -> Approval {
+        switch kind {
+        case .approval:
+            guard resolution == nil else {
+                throw OrchestraError(
+                    .invalidArgument, "This request is not about an unknown outcome.", nextStep: "Approve or reject it."
+                )
+            }
+            return self
+        case .unknownOutcome:
+            guard edited == nil else {
+                throw OrchestraError(
+                    .invalidArgument, "A request about an unknown outcome cannot be edited.",
+                    nextStep: "Say whether the action happened, should be retried, or failed.")
+            }
+            return Approval(
+                resolution: resolution ?? (isApproved ? .happened : .retry), note: note, decidedBy: decidedBy)
+        }
+    }
+
     static func timeout(isApproved: Bool) -> Approval {
         var approval = Approval(isApproved: isApproved, note: isApproved ? nil : "No approver answered in time.")
         approval.timedOut = true
         return approval
     }
+}
+
+/// A person's answer about an action whose outcome is unknown.
+public enum OutcomeResolution: String, Codable, Sendable, Hashable, CaseIterable {
+    /// The action took effect, so it must not run again.
+    case happened
+    /// The action did not take effect, and it should run again.
+    case retry
+    /// The action did not take effect, and it should not run again.
+    case failed
 }
 
 /// The action to take when an approval request times out.
@@ -69,6 +117,16 @@ package struct ApprovalContent: Codable, Sendable, Hashable {
     package var details: String
     /// For a tool call, the agent and the tool as `AGENT/TOOL`.
     package var tool: String?
+    /// For a request about an unknown outcome, the error that has left the outcome unknown.
+    package var error: String?
+
+    package init(title: String, details: String, tool: String? = nil) {
+        self.title = title
+        self.details = details
+        self.tool = tool
+    }
+
+    var kind: ApprovalRequest.Kind { error.map { .unknownOutcome(error: $0) } ?? .approval }
 }
 
 extension ApprovalContent {
@@ -132,7 +190,7 @@ public struct PastDecision: Codable, Sendable, Hashable {
             "id": .string(id), "step": .string(step), "title": .string(title), "details": .string(details),
             "decision": decision.isApproved ? "approve" : "reject", "decidedBy": .string(decision.decidedBy),
             "note": .string(decision.note), "edited": .string(decision.edited), "timedOut": .bool(decision.isTimedOut),
-            "decidedAt": .time(decidedAt),
+            "decidedAt": .time(decidedAt), "resolution": .string(decision.resolution?.rawValue),
         ]
     }
 }

@@ -27,7 +27,7 @@ extension WorkflowContext {
         step: String
     ) async throws -> Approval {
         try await requestApproval(
-            question, details: text, approvers: group, timeout: time, onTimeout: otherwise,
+            ApprovalContent(title: question, details: text), approvers: group, timeout: time, onTimeout: otherwise,
             rule: allowsSelfApproval ? .requesterMayApprove : .requesterMayReject, authorizes: action, step: step)
     }
 
@@ -47,19 +47,19 @@ extension WorkflowContext {
         _ question: String, details text: String = "", timeout time: Duration, step: String
     ) async throws -> Approval {
         try await requestApproval(
-            question, details: text, approvers: ApprovalRule.requesterGroup, timeout: time, onTimeout: .reject,
+            ApprovalContent(title: question, details: text), approvers: ApprovalRule.requesterGroup, timeout: time,
+            onTimeout: .reject,
             rule: .requesterOnly, authorizes: nil, step: step)
     }
 
     package func requestApproval(
-        _ question: String, details text: String, approvers group: String, timeout time: Duration,
-        onTimeout otherwise: Escalation,
-        rule: ApprovalRule, authorizes action: String?, tool: String? = nil, step: String
+        _ content: ApprovalContent, approvers group: String, timeout time: Duration, onTimeout otherwise: Escalation,
+        rule: ApprovalRule, authorizes action: String?, step: String
     ) async throws -> Approval {
         var request = StepRequest(step, kind: .approval, target: group, timeout: time)
-        request.input = try Payload(ApprovalContent(title: question, details: text, tool: tool)).text
+        request.input = try Payload(content).text
         request.approval = StepRequest.ApprovalOptions(onTimeout: otherwise, rule: rule, authorizes: action)
         // A deployment may reword the question, but it must not change the content that was approved.
-        return try await value(StepCommand(request, isSame: { ApprovalContent(json: $0)?.details == text }))
+        return try await value(StepCommand(request, isSame: { ApprovalContent(json: $0)?.details == content.details }))
     }
 }

@@ -92,12 +92,14 @@ extension WorkflowGrain {
             let linked = try await turn.workflows.observer?.linkedUsers(of: identity().requesters, &turn) ?? []
             try check(caller, mayDecide: request, waiting, with: decide, linkedUsers: linked)
         }
+        decision = try decision.checked(for: ApprovalContent(json: request.input)?.kind ?? .approval)
         decision.decidedBy = caller.isRestricted ? caller.user : decision.decidedBy
         decision.timedOut = nil
         if decision.note != nil || decision.edited != nil { try recordInput(from: caller) }
         try await completeStep(decide.step, ofKind: [.approval], result: .success(try Payload(decision)), turn: &turn)
         let details = [
-            "approval": "\(turn.key)/\(decide.step)", "decision": decision.isApproved ? "approve" : "reject",
+            "approval": "\(turn.key)/\(decide.step)",
+            "decision": decision.resolution?.rawValue ?? (decision.isApproved ? "approve" : "reject"),
             "by": decision.decidedBy ?? "-",
         ]
         audit("decide", by: caller, details: details, turn: turn)
@@ -148,7 +150,8 @@ extension WorkflowGrain {
             } else if let completion = entry.completion, let name, completion.step == name {
                 let approval: Approval? = try? completion.decoded()
                 let approver = approval?.decidedBy.map { " by \($0)" } ?? ""
-                let verdict = approval?.isApproved == true ? "approved" : "rejected"
+                var verdict = approval?.isApproved == true ? "approved" : "rejected"
+                if let resolution = approval?.resolution { verdict = "resolved as \"\(resolution.rawValue)\"" }
                 return OrchestraError(.conflict, "The request was already \(verdict)\(approver).")
             }
         }

@@ -91,15 +91,16 @@ extension WorkflowGrain {
             ("approvalId", .string("\(turn.key)/\(step.number)")), ("step", .string(request.name)),
             ("approvers", .string(groups.last?.truncated(toBytes: 1_000))),
         ]
-        let text: [JSONValue.Member] = [
-            ("details", .string(content.details.truncated(toBytes: WorkflowGrain.maximumDetailsSize))),
-            (
-                "isTruncated",
-                .bool(
-                    content.details.utf8.count > WorkflowGrain.maximumDetailsSize
-                        || content.title.utf8.count > NotificationEvent.maximumTitleSize)
-            ),
-        ]
+        let text: [JSONValue.Member] =
+            content.kind.members + [
+                ("details", .string(content.details.truncated(toBytes: WorkflowGrain.maximumDetailsSize))),
+                (
+                    "isTruncated",
+                    .bool(
+                        content.details.utf8.count > WorkflowGrain.maximumDetailsSize
+                            || content.title.utf8.count > NotificationEvent.maximumTitleSize)
+                ),
+            ]
         var title = content.title
         let topic: NotificationEvent.BuiltInTopic
         switch change {
@@ -113,7 +114,7 @@ extension WorkflowGrain {
                     ("decision", decision.isApproved ? "approve" : "reject"), ("timedOut", .bool(decision.isTimedOut)),
                     ("decidedBy", .string(decision.decidedBy?.truncated(toBytes: 1_000))),
                     ("note", .string(decision.note?.truncated(toBytes: 2_000))),
-                    ("isEdited", .bool(decision.edited != nil)),
+                    ("isEdited", .bool(decision.edited != nil)), ("resolution", .string(decision.resolution?.rawValue)),
                 ]
         case .withdrawn:
             topic = .approvalWithdrawn

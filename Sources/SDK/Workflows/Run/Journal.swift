@@ -130,6 +130,8 @@ package struct StepRequest: Codable, Sendable, Hashable {
     package var until: Int64?
     /// The retry policy of an activity or agent step, unless it is the default.
     package var retry: RetryPolicy?
+    /// The kind of the step's task, unless that follows from the kind of the step. See ``taskKind``.
+    var task: TaskKind?
     package var approval: ApprovalOptions?
     /// Whether later steps run under the identity of the caller who completes this one.
     package var adoptsCaller: Bool?
@@ -147,6 +149,9 @@ package struct StepRequest: Codable, Sendable, Hashable {
         self.input = input
         self.timeout = timeout?.wholeMilliseconds
     }
+
+    /// The kind of task that a worker receives for this step, if the step has a task.
+    package var taskKind: TaskKind { task ?? (kind == .activity ? .activity : .agent) }
 
     /// Returns the current timeout of the step. An escalated approval request has the timeout of its escalation.
     func currentTimeout(of step: PendingStep) -> Duration {
@@ -191,6 +196,15 @@ package struct StepRequest: Codable, Sendable, Hashable {
 extension StepKind {
     /// Whether a worker performs the step.
     var isTask: Bool { self == .activity || self == .agent }
+
+    /// The code of the error with which a step of this kind fails if its task or its child workflow fails.
+    var failureCode: OrchestraError.Code {
+        switch self {
+        case .activity: .activityFailed
+        case .agent: .agentFailed
+        default: .childWorkflowFailed
+        }
+    }
 }
 
 /// The result of a step.
@@ -225,6 +239,8 @@ package struct StepCompletion: Codable, Sendable {
     /// The time at which the result was journaled, in milliseconds since 1970.
     package var at: Int64
     package var work: Work?
+    /// The ``TaskOutput/privateText`` of the step's task.
+    var privateValue: String?
     /// The encoded identity under which the following steps run.
     var caller: String?
     /// For a result that a fork inherits, the ``StepRequest/fingerprint`` of the step that produced it.

@@ -10,8 +10,6 @@ struct StepCommand: Sendable {
     /// Decides whether a journaled input is equivalent to this step's input. Without it, the texts must be equal.
     var isSame: (@Sendable (String) -> Bool)?
     var act: Action?
-    /// Whether an agent step must become a task, even if its agent usually runs as a child workflow.
-    var isSingleTask = false
     /// Whether the function has already cancelled the step. It is then journaled but not performed.
     var isCancelled = false
 

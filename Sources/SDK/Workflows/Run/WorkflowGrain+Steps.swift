@@ -46,24 +46,13 @@ extension WorkflowGrain {
             number: Int32(request.number), name: request.name, kind: request.kind, entry: entry, dueAt: deadline)
         if let result = try command.act?(&turn, request.number) { return Payload(text: result, isJSON: false) }
         switch request.kind {
-        case .activity: try scheduleTask(request, step: step, turn: &turn)
-        case .agent:
-            let route = turn.workflows.agents[request.target]
-            // An agent's name can come from a caller, who must not be able to run an activity.
-            guard route?.isActivity != true else {
-                throw OrchestraError(
-                    .agentFailed, "\"\(request.target)\" is an activity, not an agent.",
-                    nextStep: "Run it from a workflow with executeActivity.",
-                    causeCode: OrchestraError.Code.invalidArgument.rawValue)
-            }
-            // The journal does not record this choice, so a deployment can give an agent tools without breaking replay.
-            guard !command.isSingleTask, let makeWorkflow = route?.workflow else {
+        case .activity, .agent:
+            // The journal does not record this choice, so a deployment can change it without breaking replay.
+            guard let child = turn.workflows.routes[request.target]?.makeChildWorkflow?(request) else {
                 try scheduleTask(request, step: step, turn: &turn)
                 break
             }
-            try turn.startChild(
-                makeWorkflow(request.input ?? "", .milliseconds(request.timeout ?? 0), request.retry),
-                step: request.number)
+            try turn.startChild(child, step: request.number)
             step.kind = .workflow
         case .approval:
             recordApprovalRequest(request)
@@ -102,10 +91,10 @@ extension WorkflowGrain {
         case .success(let output): result = .success(output)
         case .failure(let stored):
             let error = stored.error
-            let isAgent = try stepRequest(of: step, turn)?.kind == .agent
-            let cause = isAgent ? error.causeCode ?? error.code : error.code
-            result = .failure(
-                OrchestraError(isAgent ? .agentFailed : .childWorkflowFailed, error.message, causeCode: cause.rawValue))
+            let kind = try stepRequest(of: step, turn)?.kind ?? .workflow
+            // A child that takes the place of a task fails in the same way as the task would.
+            let cause = kind.isTask ? error.causeCode ?? error.code : error.code
+            result = .failure(OrchestraError(kind.failureCode, error.message, causeCode: cause.rawValue))
         }
         try await completeStep(
             end.step, ofKind: [.workflow], result: result, carriesApproval: end.carriesApproval, turn: &turn)

@@ -26,8 +26,9 @@ extension WorkflowGrain {
                 attemptsLeft: policy.attemptsLeft(afterFailures: Int(step.failures)),
                 countsOutages: policy.countsOutages,
                 nonRetryableErrors: policy.nonRetryableErrors.map(\.rawValue).sorted(), priority: state.priority,
-                fairnessKey: state.fairnessKey, crashes: step.crashes, crashMilliseconds: step.crashMilliseconds),
-            to: .agentTasks(for: turn.workflows.agents[request.target]?.pool ?? .default), key: turn.key)
+                fairnessKey: state.fairnessKey, crashes: step.crashes, crashMilliseconds: step.crashMilliseconds,
+                kind: request.taskKind.rawValue),
+            to: .agentTasks(for: turn.workflows.routes[request.target]?.pool ?? .default), key: turn.key)
     }
 
     /// Completes the step of a task, or schedules its retry.
@@ -44,11 +45,12 @@ extension WorkflowGrain {
             // This attempt was already replaced, because its worker appeared to have crashed.
             return
         } else {
-            let code: OrchestraError.Code = step.kind == .activity ? .activityFailed : .agentFailed
-            outcome = .failure(OrchestraError(code, reason, causeCode: result.errorCode))
+            outcome = .failure(OrchestraError(step.kind.failureCode, reason, causeCode: result.errorCode))
         }
         let work = StepCompletion.Work(result, step: Int(step.number))
-        try await advance([.completion(StepCompletion(step.name, at: turn.now, outcome, work: work))], &turn)
+        var completion = StepCompletion(step.name, at: turn.now, outcome, work: work)
+        completion.privateValue = result.privateOutput
+        try await advance([.completion(completion)], &turn)
     }
 
     private mutating func scheduleRetry(

@@ -299,9 +299,12 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     }
 
     /// Requests a step and returns its value.
-    @concurrent func step(_ command: StepCommand) async throws -> Payload {
+    func step(_ command: StepCommand) async throws -> Payload { try await completion(of: command).get() }
+
+    /// Requests a step and returns its completion, even if the step has failed.
+    @concurrent func completion(of command: StepCommand) async throws -> StepCompletion {
         let name = command.request.name
-        let completion = try await withTaskCancellationHandler {
+        return try await withTaskCancellationHandler {
             try await withUnsafeThrowingContinuation { (continuation: UnsafeContinuation<StepCompletion, any Error>) in
                 if let error = rejection(of: name) { return reject(with: error, continuation) }
                 var command = command
@@ -317,7 +320,6 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
                 waiter.continuation.resume(throwing: CancellationError())
             }
         }
-        return try completion.get()
     }
 
     private func rejection(of name: String) -> (any Error)? {

@@ -11,8 +11,8 @@ import Testing
     /// The web UI resends a message if it received no response, possibly days later.
     @Test func deduplicatesMessageResentDaysLater() async throws {
         let cluster = try await TestCluster(
-            agents: [Agent("desk", instructions: "Answer.")],
-            model: ScriptedModel { _ in "Good morning." })
+            Application(agents: [Agent("desk", instructions: "Answer.")]), model: ScriptedModel { _ in "Good morning." }
+        )
         let chat = try await cluster.client.conversation("chat", with: "desk")
         #expect(try await chat.send("hello", messageID: "1") == "Good morning.")
         try await cluster.advance(by: .days(3))
@@ -47,7 +47,7 @@ import Testing
             guard count > 3 else { throw ModelError(.connectionFailed, "connection refused", isRetriable: true) }
             return "Good morning."
         }
-        let cluster = try await TestCluster(agents: [Agent("desk", instructions: "Answer.")], model: model)
+        let cluster = try await TestCluster(Application(agents: [Agent("desk", instructions: "Answer.")]), model: model)
         let client = OrchestraClient(handler: SlowReads(cluster: cluster.client.handler))
         let delays = Mutex(0)
         let answer = try await client.conversation("chat", with: "desk").send("hello") { event in

@@ -31,7 +31,7 @@ extension ConversationTests {
                 limits: AgentLimits(maxTurns: 100, maxToolCalls: 100, maxTokens: 5_000)),
             Agent("talker", instructions: "talker"),
         ]
-        let cluster = try await TestCluster(agents: agents, model: model)
+        let cluster = try await TestCluster(Application(agents: agents), model: model)
         let chat = try await cluster.client.conversation("dear", with: "lead")
         await #expect(throws: OrchestraError.self) { try await chat.send("continue") }
         let (all, answers) = words.withLock { $0 }
@@ -53,7 +53,7 @@ extension ConversationTests {
         let agents = (1...5).map { number in
             Agent("a\(number)", instructions: "Help", settings: ExecutionSettings(maxTokens: 10), budget: budget)
         }
-        let cluster = try await TestCluster(agents: agents, model: model)
+        let cluster = try await TestCluster(Application(agents: agents), model: model)
         let answered = await withTaskGroup(of: Bool.self) { group in
             for number in 0..<100 {
                 group.addTask {
@@ -82,7 +82,7 @@ extension ConversationTests {
         })
         func error(_ limits: AgentLimits) async throws -> String? {
             let agent = Agent("desk", instructions: "Help", tools: [.tool(LookUpOrder.self)], limits: limits)
-            let cluster = try await TestCluster(agents: [agent], model: model)
+            let cluster = try await TestCluster(Application(agents: [agent]), model: model)
             return await #expect(throws: OrchestraError.self) {
                 try await cluster.client.start(Conversation(with: "desk", input: "Hi")).result()
             }?.message
@@ -102,7 +102,8 @@ extension ConversationTests {
                 return try await context.executeChildWorkflow(conversation, step: "ask")
             }
         }
-        let cluster = try await TestCluster(workflows: [Limiting.self], agents: [Self.desk], model: Self.model)
+        let cluster = try await TestCluster(
+            Application(workflows: [Limiting.self], agents: [Self.desk]), model: Self.model)
         let error = await #expect(throws: OrchestraError.self) { try await cluster.client.start(Limiting()).result() }
         #expect(error?.message.contains("more than the 0 tokens") == true, "\(error?.message ?? "")")
     }

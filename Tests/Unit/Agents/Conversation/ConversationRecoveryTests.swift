@@ -51,6 +51,8 @@ import Testing
         var page: Int
         var size: Int
 
+        func policy() -> ToolPolicy { .readOnly }
+
         func run(_ context: ToolContext) async throws -> String { String(repeating: "word ", count: size / 5) }
     }
 
@@ -59,7 +61,8 @@ import Testing
     @Test(arguments: SmallModel.Overflow.allCases)
     func compactsALongConversation(_ overflow: SmallModel.Overflow) async throws {
         let model = SmallModel(overflow: overflow) { _ in .assistant("Noted.") }
-        let chat = try await TestCluster(agents: [Self.desk], model: model).client.conversation("chat", with: "desk")
+        let chat = try await TestCluster(Application(agents: [Self.desk]), model: model).client.conversation(
+            "chat", with: "desk")
         for number in 1...15 {
             #expect(try await chat.send("Part \(number): " + String(repeating: "late ", count: 200)) == "Noted.")
         }
@@ -77,7 +80,8 @@ import Testing
             pages.append(pages.values.count)
             return .calling("read", #"{"page":\#(pages.values.count),"size":\#(resultSize)}"#)
         }
-        let chat = try await TestCluster(agents: [Self.desk], model: model).client.conversation("chat", with: "desk")
+        let chat = try await TestCluster(Application(agents: [Self.desk]), model: model).client.conversation(
+            "chat", with: "desk")
         #expect(try await chat.send("Read the book.") == "Done.")
         #expect(model.lastPrompt.contains("A summary.") && model.requests.values.count < 40)
     }
@@ -90,7 +94,8 @@ import Testing
             }
             return .assistant("Fine.")
         }
-        let chat = try await TestCluster(agents: [Self.desk], model: model).client.conversation("chat", with: "desk")
+        let chat = try await TestCluster(Application(agents: [Self.desk]), model: model).client.conversation(
+            "chat", with: "desk")
         await #expect(throws: OrchestraError.self) { try await chat.send("poison") }
         // A failure that may be transient gets a second chance with the next message.
         if code == .badResponse { await #expect(throws: OrchestraError.self) { try await chat.send("again") } }
@@ -104,7 +109,8 @@ import Testing
             guard !isRefused else { throw ModelError(.contentFiltered, "no") }
             return "Fine."
         }
-        let chat = try await TestCluster(agents: [Self.desk], model: model).client.conversation("chat", with: "desk")
+        let chat = try await TestCluster(Application(agents: [Self.desk]), model: model).client.conversation(
+            "chat", with: "desk")
         _ = try await chat.send("This is poison.")
         strictness.append(true)
         await #expect(throws: OrchestraError.self) { try await chat.send("Hello") }
@@ -116,7 +122,8 @@ import Testing
             guard request.messages.count > 2 else { throw ModelError(.quotaExhausted, "no credit") }
             return .assistant("Fine.")
         }
-        let chat = try await TestCluster(agents: [Self.desk], model: model).client.conversation("chat", with: "desk")
+        let chat = try await TestCluster(Application(agents: [Self.desk]), model: model).client.conversation(
+            "chat", with: "desk")
         await #expect(throws: OrchestraError.self) { try await chat.send("Where is order 17?") }
         #expect(try await chat.send("Try again.") == "Fine.")
         #expect(model.lastPrompt == "Where is order 17?|Try again.")
@@ -129,7 +136,8 @@ import Testing
             }
             return request.messages.count == 2 ? .calling("read", #"{"page":1,"size":10}"#) : .assistant("Fine.")
         }
-        let chat = try await TestCluster(agents: [Self.desk], model: model).client.conversation("chat", with: "desk")
+        let chat = try await TestCluster(Application(agents: [Self.desk]), model: model).client.conversation(
+            "chat", with: "desk")
         await #expect(throws: OrchestraError.self) { try await chat.send("Read.") }
         #expect(try await chat.send("And?") == "Fine.")
         #expect(model.lastPrompt.contains(#"read {"page":1"#) && !model.lastPrompt.contains("word"))
@@ -144,7 +152,8 @@ import Testing
             return .assistant("Fine.")
         }
         let agent = Agent("desk", instructions: "Help.", model: "first", fallbacks: ["second", "third", "fourth"])
-        let chat = try await TestCluster(agents: [agent], model: model).client.conversation("chat", with: "desk")
+        let chat = try await TestCluster(Application(agents: [agent]), model: model).client.conversation(
+            "chat", with: "desk")
         #expect((try? await chat.send("Hello")) == (fallsBack ? "Fine." : nil))
         #expect(model.requests.values.map(\.settings.model) == (fallsBack ? ["first", "second", "third"] : ["first"]))
     }
@@ -153,7 +162,8 @@ import Testing
         var thoughtful = ChatMessage(.assistant, parts: [.reasoning("Hm."), .text("Yes.")])
         thoughtful.providerData = ProviderData(provider: "test", json: "{}")
         let model = SmallModel { [thoughtful] _ in thoughtful }
-        let chat = try await TestCluster(agents: [Self.desk], model: model).client.conversation("chat", with: "desk")
+        let chat = try await TestCluster(Application(agents: [Self.desk]), model: model).client.conversation(
+            "chat", with: "desk")
         for includesReasoning in [false, true] {
             let events = Recorder<ConversationEvent>()
             #expect(try await chat.send("Well?", includesReasoning: includesReasoning) { events.append($0) } == "Yes.")

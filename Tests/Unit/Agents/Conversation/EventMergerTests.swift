@@ -6,8 +6,9 @@ import Testing
 
 /// Tests how streamed text and transcript entries are merged into events.
 @Suite struct EventMergerTests {
-    private func entry(_ message: ChatMessage, failure: String? = nil) -> ConversationEntry {
-        ConversationEntry(message: message, failure: failure)
+    private func entry(_ message: ChatMessage) -> ConversationEntry {
+        let body = StoredMessage(message)
+        return message.role == .user ? .input(.init(body: body)) : .toolRequest(.init(body: body))
     }
 
     private func chunk(_ text: String, entryIndex: Int, attempt: Int64 = 1) -> TokenStream.Chunk {
@@ -33,8 +34,9 @@ import Testing
         #expect(merger.apply(chunk(" tool", entryIndex: 2)) == [])
         let first = ChatMessage.assistant("Let me see.")
         #expect(merger.apply(entry(first)) == [.message(first)])
-        let result = ChatMessage(.tool, "7")
-        #expect(merger.apply(entry(result)) == [.message(result), .text("The"), .text(" tool")])
+        let result = ConversationEntry.CallResult(.succeeded("7"), of: ToolCall(id: "1", name: "look", arguments: "{}"))
+        let message = result.result.message(answering: "1")
+        #expect(merger.apply(.toolResult(result)) == [.message(message), .text("The"), .text(" tool")])
         let second = ChatMessage.assistant("The tool says 7.")
         #expect(merger.apply(entry(second)) == [.text(" says 7."), .message(second)])
     }
@@ -64,7 +66,7 @@ import Testing
 
     @Test func failureEntriesProduceNoEvents() {
         var merger = EventMerger(next: 0)
-        #expect(merger.apply(entry(.assistant(""), failure: "away")) == [])
+        #expect(merger.apply(.failure(.init(replyTo: "m", reason: "away", disclosure: .allowed))) == [])
         #expect(merger.apply(chunk("Now", entryIndex: 1)) == [.text("Now")])
     }
 }

@@ -16,7 +16,10 @@ import Testing
         var cents: Int
         var tags: [String]?
 
-        var approval: ToolApproval? { cents < 5_000 ? nil : .required(approvers: "lead", timeout: .hours(1)) }
+        func policy() -> ToolPolicy {
+            .oncePerCall
+                .requiringApproval(from: "lead", timeout: .hours(1), if: cents >= 5_000)
+        }
 
         func run(_ context: ToolContext) async throws -> String { "paid \(cents)" }
     }
@@ -31,7 +34,7 @@ import Testing
             return last.hasPrefix("{") ? .calling("pay", last) : .assistant("Got \(last)")
         })
         let agent = Agent("desk", instructions: "Help.", tools: [.tool(Pay.self)], middleware: middleware)
-        let cluster = try await TestCluster(agents: [agent], model: model)
+        let cluster = try await TestCluster(Application(agents: [agent]), model: model)
         return (cluster, try await cluster.client.conversation("chat", with: "desk"))
     }
 
@@ -145,7 +148,8 @@ import Testing
                 "guarded", instructions: "guarded",
                 middleware: [Self.middleware(at: .input) { $0 == "attack" ? .reject("No.") : .allow }]),
         ]
-        let chat = try await TestCluster(agents: agents, model: model).client.conversation("chat", with: "triage")
+        let chat = try await TestCluster(Application(agents: agents), model: model).client.conversation(
+            "chat", with: "triage")
         await #expect(throws: OrchestraError.self) { try await chat.send("attack") }
         #expect(try await !chat.send("transfer me").contains("attack"))
     }
@@ -184,7 +188,8 @@ import Testing
 
     @Test func computesInstructionsFromTheCaller() async throws {
         let agent = Agent("desk", instructions: { "Serve \($0.caller.user ?? "") about \($0.input)." })
-        let cluster = try await TestCluster(agents: [agent], model: ScriptedModel { $0.messages[0].content })
+        let cluster = try await TestCluster(
+            Application(agents: [agent]), model: ScriptedModel { $0.messages[0].content })
         let chat = try await cluster.client(as: Caller(tenant: "acme", user: "ada")).conversation("chat", with: "desk")
         #expect(try await chat.send("tea") == "Serve ada about tea.")
     }

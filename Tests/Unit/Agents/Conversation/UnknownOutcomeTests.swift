@@ -35,7 +35,7 @@ import Testing
 
         /// Returns the steps that the conversation requests next.
         func next() async throws -> [StepRequest] {
-            let catalog = try WorkflowCatalog(ConversationParts.workflows, retention: .zero, hasThreads: false)
+            let catalog = try WorkflowCatalog(Application.conversations.workflows, retention: .zero, hasThreads: false)
             let origin = GetReplayOrigin.Reply(
                 version: 1, firstEntry: 0, settledEvents: count, startedAt: .now, continuations: 0)
             let run = try WorkflowJournal(origin, entries).begin(Conversation.name, id: "c", catalog).run
@@ -48,13 +48,14 @@ import Testing
 
     private func payment() throws -> History {
         var history = try History(Conversation(with: "desk", input: "Pay!"))
-        let plan = ModelReply.Plan(isOnce: true, task: "t")
-        let reply = ModelReply(
+        let plan = ToolPlan(action: .execute(call: ToolPlan.Execution(plannedBy: "t", kind: .once)))
+        let response = ModelResponse(
             message: ChatMessage(.assistant, "", toolCalls: [ToolCall(id: "1", name: "pay", arguments: "{}")]),
             limits: AgentLimits(), plans: [plan])
         history.ask(
-            "model 1", input: #"{"model":{"count":1,"tools":"auto"}}"#,
-            result: .success(try Payload(ModelResult(outcome: .reply(reply))).text))
+            "model 1", input: "{}",
+            result: .success(try Payload(ModelTask.Reply(outcome: .responded(response: response))).text))
+        history.add(StepRequest("response 1", kind: .entries), .success("2"))
         return history
     }
 
@@ -67,11 +68,11 @@ import Testing
 
     @Test func theOperatorIsAskedUntilTheOutcomeIsKnown() async throws {
         var history = try payment()
-        history.ask("pay 1", input: "{}", result: .success(#"{"unknown":{"run":"first"}}"#))
-        let answer = Approval(isApproved: false)
+        history.ask("pay 1", input: "{}", result: .success(#"{"unknown":{"run":"first","error":"Lost."}}"#))
+        let answer = Approval(resolution: .retry)
         history.add(
             StepRequest("outcome of pay 1", kind: .approval, target: "operators"), .success(try Payload(answer).text))
-        history.ask("pay 1, again", input: "{}", result: .success(#"{"unknown":{"run":"second"}}"#))
+        history.ask("pay 1, again", input: "{}", result: .success(#"{"unknown":{"run":"second","error":"Lost."}}"#))
         #expect(try await history.next().map(\.name) == ["outcome of pay 1, again"])
     }
 }

@@ -64,7 +64,7 @@ import Testing
     /// OpenAI rejects the whole request if one tool definition is invalid.
     @Test func sanitizesToolNamesAndSchemas() throws {
         let long = String(repeating: "n", count: 70)
-        let names = AgentTool.ServerTools.sanitizedNames(["a.b", "a_b", "list-1", "ä/b", "a:b", long])
+        let names = ServerTools.sanitizedNames(["a.b", "a_b", "list-1", "ä/b", "a:b", long])
         #expect(names == ["a_b_2", "a_b", "list-1", "__b", "a_b_3", String(repeating: "n", count: 64)])
         let tool = try #require(MCPServer.Tool(["name": "now", "inputSchema": ["type": "object"]]))
         #expect(tool.definition.parameters == ["type": "object", "properties": [:]])

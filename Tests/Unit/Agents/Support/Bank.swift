@@ -31,8 +31,9 @@ enum Bank {
         var account: String
         var cents: Int
 
-        var approval: ToolApproval? {
-            cents < 100 ? nil : .required(approvers: cents < 10_000 ? "lead" : "board", timeout: .hours(2))
+        func policy() -> ToolPolicy {
+            .oncePerCall
+                .requiringApproval(from: cents < 10_000 ? "lead" : "board", timeout: .hours(2), if: cents >= 100)
         }
 
         func run(_ context: ToolContext) async throws -> Int {
@@ -44,7 +45,7 @@ enum Bank {
         static let description = "Refunds an account once."
         var account: String
 
-        var effect: Effect { .once("refund", account) }
+        func policy() -> ToolPolicy { .once("refund", subject: account) }
 
         func run(_ context: ToolContext) async throws -> Int {
             try await context.cluster.grain(Account.self, key: account).send(Account.Pay(cents: 7))
@@ -54,7 +55,10 @@ enum Bank {
     /// Declares its approval without an optional type.
     struct Close: Tool {
         static let description = "Closes an account."
-        var approval: ToolApproval { .confirmation(timeout: .hours(1)) }
+        func policy() -> ToolPolicy {
+            .oncePerCall
+                .requiringConfirmation(timeout: .hours(1))
+        }
 
         func run(_ context: ToolContext) -> String { "closed" }
     }
@@ -64,6 +68,8 @@ enum Bank {
         var account: String
         var isShared: Bool?
 
+        func policy() -> ToolPolicy { .readOnly }
+
         func run(_ context: ToolContext) async throws -> [Int] {
             let cluster = isShared == true ? context.cluster.acrossTenants : context.cluster
             return try await cluster.grain(Account.self, key: account).query(Account.Read()).value.payments
@@ -72,6 +78,8 @@ enum Bank {
 
     struct WhoAmI: Tool {
         static let description = "Describes the caller."
+
+        func policy() -> ToolPolicy { .readOnly }
 
         func run(_ context: ToolContext) -> String {
             let caller = context.caller
@@ -100,7 +108,8 @@ enum Bank {
 
     static func cluster(_ workflows: [any Workflow.Type] = [], agents: [Agent] = []) async throws -> TestCluster {
         try await TestCluster(
-            grains: [Account.self], workflows: workflows, agents: [teller, assistant] + agents, model: model)
+            Application(grains: [Account.self], workflows: workflows, agents: [teller, assistant] + agents),
+            model: model)
     }
 }
 

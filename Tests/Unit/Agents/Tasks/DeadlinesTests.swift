@@ -5,7 +5,7 @@ import Testing
 @testable import OrchestraModels
 
 @Suite(.timeLimit(.minutes(5))) struct DeadlinesTests {
-    private let deadlines = Deadlines()
+    private let deadlines = Deadlines<String>()
 
     private func sleep(until deadline: ContinuousClock.Instant) async throws -> String? {
         try await deadlines.run(until: deadline) {

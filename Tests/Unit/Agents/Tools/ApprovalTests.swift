@@ -63,19 +63,16 @@ import Testing
 
     @Test func workerRejectsCallWithoutMatchingGrant() async throws {
         let arguments = #"{"account":"a","cents":500}"#
-        let lead = ToolApproval.required(approvers: "lead", timeout: .hours(2))
-        let grants = [
-            nil, ApprovalGrant(tool: "pay", arguments: #"{"account":"a","cents":101}"#, policy: lead),
-            ApprovalGrant(tool: "refund", arguments: arguments, policy: lead),
-            ApprovalGrant(tool: "pay", arguments: arguments, policy: .confirmation(timeout: .hours(2))),
-        ]
-        for grant in grants {
-            let task = ConversationTask.tool(ToolTask(name: "pay", arguments: arguments, grant: grant))
-            let context = AgentContext(
-                taskID: "t", workflowID: "w", workflow: ToolUse.name, input: try MessageCoding.text(task),
-                kernel: Kernel(chatCompletion: Bank.model), deadline: .now + .seconds(5))
-            let reply = try MessageCoding.decode(ToolReply.self, from: Bytes(await Bank.teller.work(context).utf8))
-            #expect(reply == .needsApproval(lead, arguments: arguments, isOnce: true))
+        let lead = Bank.Pay(account: "a", cents: 500).policy().approvals[0]
+        let unapproved = ToolTask(name: "pay", callID: "1", arguments: arguments, origin: nil)
+        var changed = ToolTask(name: "pay", callID: "1", arguments: #"{"account":"a","cents":101}"#, origin: nil)
+        changed.approvals = [lead]
+        changed.setArguments(arguments)
+        var confirmed = unapproved
+        confirmed.approvals = Bank.Close().policy().approvals
+        for task in [unapproved, changed, confirmed] {
+            let reply = try await task.run(among: [.tool(Bank.Pay.self)], context: AgentContext())
+            #expect(reply == .needsApproval(approval: PendingApproval(requirement: lead, arguments: arguments)))
         }
     }
 
@@ -143,7 +140,10 @@ import Testing
     /// Makes a payment and then fails, like a worker that crashes before it reports the result.
     struct Wire: Tool {
         static let description = "Wires money."
-        var approval: ToolApproval { .required(approvers: "lead", timeout: .hours(2)) }
+        func policy() -> ToolPolicy {
+            .oncePerCall
+                .requiringApproval(from: "lead", timeout: .hours(2))
+        }
 
         func run(_ context: ToolContext) async throws -> Int {
             _ = try await context.cluster.grain(Bank.Account.self, key: "w").send(Bank.Account.Pay(cents: 5))
@@ -229,7 +229,7 @@ import Testing
     }
 
     @Test func requesterPropagatesThroughStream() async throws {
-        let cluster = try await TestCluster(grains: [Orders.self], workflows: [Transfer.self])
+        let cluster = try await TestCluster(Application(grains: [Orders.self], workflows: [Transfer.self]))
         let lea = try cluster.user("lea", in: ["lead"])
         _ = try await lea.grain(Orders.self, key: "o").send(Orders.Place())
         await expectError(.forbidden) { try await lea.submitApproval(cluster.pendingRequest(), yes) }
@@ -309,7 +309,7 @@ import Testing
         static let runs = Mutex<[String: Int]>([:])
         var room: String
 
-        var effect: Effect? { .once("book", room) }
+        func policy() -> ToolPolicy { .once("book", subject: room) }
 
         func run(_ context: ToolContext) throws -> String {
             let count = Book.runs.withLock { runs in

@@ -13,14 +13,10 @@ import Testing
     /// Returns a payment whose outcome cannot be reconciled.
     private func payment(
         _ number: String, isIdempotent: Bool = false, in cluster: TestCluster,
-        run: @escaping @Sendable (ToolContext) async throws -> String
+        run: @escaping @Sendable (ToolContext) async throws -> MessageContent
     ) throws -> EffectRun {
-        EffectRun(
-            call: AgentTool.Call(arguments: "{}", run: run, reconcile: { _ in .unknown }),
-            effect: Effect(action: "pay", subject: number, isIdempotent: isIdempotent),
-            context: ToolContext(
-                conversationID: "c", idempotencyKey: "e", cluster: cluster.client, deadline: .now + .seconds(60)),
-            record: try cluster.client.grain(EffectRecord.self, key: "pay/\(number)"))
+        let call = ExecutableCall(policy: isIdempotent ? .idempotentPerCall : .oncePerCall, arguments: "{}", run: run)
+        return try EffectRun(paying: number, with: call, cluster: cluster.client)
     }
 
     /// A worker may crash after it pays. The retried task then still carries the operator's verdict on the previous
@@ -29,23 +25,26 @@ import Testing
         let cluster = try await TestCluster()
         let paid = Atomic(0)
         /// Attempts the payment and returns the ID of the run whose outcome is unknown.
-        func pay(_ word: EffectRun.OperatorVerdict? = nil, of run: String? = nil) async throws -> String {
+        func pay(_ choice: OutcomeResolution? = nil, of run: String? = nil) async throws -> String {
             let effect = try payment("1", in: cluster) { _ in
                 paid.add(1, ordering: .relaxed)
                 throw OrchestraError(.outcomeUnknown, "the connection broke")
             }
-            guard case .unknown(let run?) = try await effect.result(word, of: run) else { return "known" }
+            guard
+                case .unknown(let run?, _) = try await effect.reply(
+                    after: choice.map { ToolTask.Resolution(choice: $0, run: run) })
+            else { return "known" }
             return run
         }
         let first = try await pay()
         #expect(try await pay() == first, "A second request for the effect reports the same run.")
         #expect(paid.load(ordering: .relaxed) == 1)
-        let second = try await pay(.notApplied, of: first)
+        let second = try await pay(.retry, of: first)
         #expect(paid.load(ordering: .relaxed) == 2)
-        #expect(try await pay(.notApplied, of: first) == second, "The verdict applies only to the first run.")
-        #expect(try await pay(.notApplied) == second)
+        #expect(try await pay(.retry, of: first) == second, "The verdict applies only to the first run.")
+        #expect(try await pay(.retry) == second)
         #expect(paid.load(ordering: .relaxed) == 2)
-        #expect(try await pay(.notApplied, of: second) != second)
+        #expect(try await pay(.retry, of: second) != second)
         #expect(paid.load(ordering: .relaxed) == 3)
     }
 
@@ -53,26 +52,26 @@ import Testing
     @Test func retriesIdempotentEffectForOneDay() async throws {
         let cluster = try await TestCluster()
         let paid = Atomic(0)
-        func pay(_ word: EffectRun.OperatorVerdict? = nil, of run: String? = nil) async throws -> ToolReply {
+        func pay(_ choice: OutcomeResolution? = nil, of run: String? = nil) async throws -> ToolTask.Reply {
             let effect = try payment("again", isIdempotent: true, in: cluster) { _ in
                 guard paid.add(1, ordering: .relaxed).newValue > 2 else {
                     throw OrchestraError(.outcomeUnknown, "the connection broke")
                 }
                 return "paid"
             }
-            return try await effect.result(word, of: run)
+            return try await effect.reply(after: choice.map { ToolTask.Resolution(choice: $0, run: run) })
         }
         await #expect(throws: OrchestraError.self) { try await pay() }
         try await cluster.advance(by: .hours(20))
         await #expect(throws: OrchestraError.self) { try await pay() }
         #expect(paid.load(ordering: .relaxed) == 2)
         try await cluster.advance(by: .hours(20))
-        guard case .unknown(let run?) = try await pay() else {
+        guard case .unknown(let run?, _) = try await pay() else {
             Issue.record("The payment was retried without an operator's verdict.")
             return
         }
         #expect(paid.load(ordering: .relaxed) == 2)
-        #expect(try await pay(.notApplied, of: run) == .text("paid"))
+        #expect(try await pay(.retry, of: run) == .ended(result: .succeeded("paid")))
         #expect(paid.load(ordering: .relaxed) == 3)
     }
 
@@ -81,14 +80,14 @@ import Testing
     @Test func toolErrorDoesNotResolveEarlierRuns() async throws {
         let cluster = try await TestCluster()
         let runs = Atomic(0)
-        func pay() async throws -> ToolReply {
+        func pay() async throws -> ToolTask.Reply {
             let effect = try payment("refused", isIdempotent: true, in: cluster) { _ in
                 guard runs.add(1, ordering: .relaxed).newValue > 1 else {
                     throw OrchestraError(.outcomeUnknown, "the connection broke")
                 }
                 throw ToolError("closed for today")
             }
-            return try await effect.result()
+            return try await effect.reply()
         }
         await #expect(throws: OrchestraError.self) { try await pay() }
         try await cluster.advance(by: .hours(1))
@@ -129,8 +128,9 @@ import Testing
             paid.add(1, ordering: .relaxed)
             return "paid"
         }
-        #expect(try await effect.result(.applied) == .text("An operator confirmed that the action was done."))
-        #expect(try await effect.result() == .text("An operator confirmed that the action was done."))
+        let confirmed = ToolTask.Reply.ended(result: .succeeded("An operator confirmed that the action was done."))
+        #expect(try await effect.reply(after: ToolTask.Resolution(choice: .happened)) == confirmed)
+        #expect(try await effect.reply() == confirmed)
         #expect(paid.load(ordering: .relaxed) == 0)
     }
 }

@@ -26,7 +26,7 @@ import Testing
                     defer { state.runner = claim.runner }
                     return state.runner == nil || state.runner == claim.runner
                 }
-                let status: EffectRecord.ReservationResult = isTheirs ? .begin : .unclear(run: "first")
+                let status: EffectRecord.ReservationResult = isTheirs ? .begin : .unclear(run: "first", isOld: false)
                 return GrainCallReply(version: 1, payload: try MessageCoding.encode(status))
             }
             let settle = try MessageCoding.decode(EffectRecord.Settle.self, from: request.payload)
@@ -43,19 +43,16 @@ import Testing
     /// The payment succeeds, but no silo is available to record it.
     @Test func doesNotRepeatEffectAfterSettleFails() async throws {
         let count = Atomic(0)
-        let call = AgentTool.Call(
-            effect: nil, approval: nil, arguments: "{}",
-            run: { _ in "paid \(count.add(1, ordering: .relaxed).newValue)" }, reconcile: { _ in .unknown },
+        let call = ExecutableCall(
+            policy: .oncePerCall, arguments: "{}",
+            run: { _ in "paid \(count.add(1, ordering: .relaxed).newValue)" },
             isUntouchedIfUnavailable: true)
         let cluster = OrchestraClient(handler: FlakyRecord())
-        let context = ToolContext(
-            conversationID: "c", idempotencyKey: "e", cluster: cluster, deadline: .now + .seconds(10))
-        func attempt() async throws -> ToolReply {
-            let record = try cluster.grain(EffectRecord.self, key: "pay/1")
-            return try await EffectRun(call: call, effect: .once("pay", "1"), context: context, record: record).result()
+        func attempt() async throws -> String? {
+            try await EffectRun(paying: "1", with: call, cluster: cluster).reply().unknownRun
         }
         await #expect(throws: OrchestraError.self) { try await attempt() }
-        #expect(try await attempt() == .unknown(run: "first"), "An operator must resolve the outcome.")
+        #expect(try await attempt() == "first", "An operator must resolve the outcome.")
         #expect(count.load(ordering: .relaxed) == 1)
     }
 
@@ -68,7 +65,7 @@ import Testing
                 return GrainCallReply(version: 1, payload: try MessageCoding.encode(NoReply()))
             }
             let isTaken = claims.add(1, ordering: .relaxed).newValue == 2
-            let status: EffectRecord.ReservationResult = isTaken ? .unclear(run: "another") : .begin
+            let status: EffectRecord.ReservationResult = isTaken ? .unclear(run: "another", isOld: false) : .begin
             return GrainCallReply(version: 1, payload: try MessageCoding.encode(status))
         }
     }
@@ -76,19 +73,16 @@ import Testing
     /// The process was paused during the payment.
     @Test func reconcilesAfterLosingReservation() async throws {
         let count = Atomic(0)
-        let call = AgentTool.Call(
-            effect: nil, approval: nil, arguments: "{}",
+        let call = ExecutableCall(
+            policy: .oncePerCall, arguments: "{}",
             run: { _ in
                 count.add(1, ordering: .relaxed)
                 try await Task.sleep(for: .seconds(3_600))
                 return "paid"
-            }, reconcile: { _ in .unknown }, isUntouchedIfUnavailable: true)
+            }, isUntouchedIfUnavailable: true)
         let cluster = OrchestraClient(handler: TakenOverRecord())
-        let context = ToolContext(
-            conversationID: "c", idempotencyKey: "e", cluster: cluster, deadline: .now + .seconds(10))
-        let record = try cluster.grain(EffectRecord.self, key: "pay/1")
-        let run = EffectRun(call: call, effect: .once("pay", "1"), context: context, record: record)
-        #expect(try await run.result() == .unknown(run: "another"), "An operator must resolve the outcome.")
+        let run = try EffectRun(paying: "1", with: call, cluster: cluster)
+        #expect(try await run.reply().unknownRun == "another", "An operator must resolve the outcome.")
         #expect(count.load(ordering: .relaxed) == 1)
     }
 }

@@ -62,7 +62,8 @@ struct AgentWorkerTests {
                 ProducerRecord(topic: ClusterMark.topic, partition: 0, key: [1], value: [1], headers: owner))
             await producer.close(timeout: .seconds(5))
             let worker = try AgentWorker(
-                cluster.configuration(), agents: [.summarizer], codec: cluster.codec, logger: cluster.logger)
+                cluster.configuration(), handlers: Agent.summarizer.taskHandlers, codec: cluster.codec,
+                logger: cluster.logger)
             let refusal = await #expect(throws: OrchestraError.self) { try await worker.run() }
             #expect(refusal?.message.contains("belong to the cluster \"production\"") == true)
         }

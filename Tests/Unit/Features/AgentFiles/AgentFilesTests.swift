@@ -41,8 +41,10 @@ import Testing
         #expect(agents.map(\.name) == ["desk", "billing"] && agents[0].modelReferences == ["fast", "ollama:qwen3"])
         #expect(runner.tools.map(\.name) == ["mcp.git (git_log)", "mcp.mail", "ask_summarizer", "transfer_to_billing"])
         #expect(runner.tools[0].server?.only == ["git_log"])
-        #expect(runner.tools[0].server?.approval == .required(approvers: "leads", timeout: .hours(2)))
-        #expect(runner.tools[1].server?.approval == .confirmation(timeout: .days(1)))
+        let approved = ToolPolicy.oncePerCall.requiringApproval(from: "leads", timeout: .hours(2))
+        let confirmed = ToolPolicy.oncePerCall.requiringConfirmation(timeout: .days(1))
+        #expect(policy(of: "git_log", among: [runner.tools[0]])?.approvals == approved.approvals)
+        #expect(policy(of: "send", among: [runner.tools[1]])?.approvals == confirmed.approvals)
         #expect(runner.tools[3].definition.description == "Invoices.")
         #expect(runner.limits == AgentLimits(maxTurns: 40, maxCost: .cents(25)))
     }
@@ -51,6 +53,7 @@ import Testing
         ("instruction: x", 3, "unknown"), ("tools: git", 3, "list"), ("tools:\n  - git", 4, "not a tool"),
         ("tools:\n  - mcp: git\n    aproval: leads", 5, "unknown"),
         ("tools:\n  - mcp: git\n    approval: true", 5, "who approves"),
+        ("tools:\n  - mcp: git\n    effect: once\n    idempotent: true", 6, "cannot be combined"),
         ("tools:\n  - mcp: git\n    approval:", 5, "text"), ("tools:\n  - handoff: nobody", 4, "No agent"),
         ("tools:\n  - mcp: git\n  - mcp: git", 5, "twice"), ("limits:\n  maxTurns: many", 4, "whole number"),
         ("limits:\n  maxCost: 1e300", 4, "amount"), ("model: a: b", 3, "not valid YAML"),
@@ -66,8 +69,23 @@ import Testing
     func anEarlierEntryDoesNotHideAnApproval(_ only: String) throws {
         let tools = "[{mcp: git\(only)}, {mcp: git, only: [git_commit], approval: leads}]"
         let runner = try #require(try load("name: desk\ninstructions: x\ntools: \(tools)")[0].runner)
-        let entries = AgentTool.ServerTools.inOrderOfPrecedence(runner.tools.compactMap(\.server))
-        #expect(entries.map { $0.approval != nil } == [true, false])
+        #expect(["git_commit", "git_log"].map { policy(of: $0, among: runner.tools)?.approvals.count } == [1, 0])
+    }
+
+    @Test(arguments: [
+        ("", ToolPolicy.Kind.readOnly), (", effect: once", .once), (", effect: idempotent", .idempotent),
+        (", idempotent: true", .idempotent), (", approval: leads", .once),
+        (", approval: leads, effect: readOnly", .readOnly),
+    ])
+    func fileTakesPrecedenceOverTheAnnotationsOfAServer(_ keys: String, kind: ToolPolicy.Kind) throws {
+        let runner = try #require(try load("name: desk\ninstructions: x\ntools: [{mcp: git\(keys)}]")[0].runner)
+        #expect(policy(of: "git_log", among: runner.tools)?.kind == kind)
+    }
+
+    /// Returns the policy of a tool that its server marks as read-only.
+    private func policy(of tool: String, among entries: [AgentTool]) -> ToolPolicy? {
+        let call = MCPToolCall(name: tool, arguments: [:], annotatedPolicy: .readOnly)
+        return ServerTools.policy(of: tool, among: entries.compactMap(\.server))?(call)
     }
 
     @Test(arguments: ["", "- a", "name: a b\ninstructions: x", "name: summarizer\ninstructions: x", "name: desk"])

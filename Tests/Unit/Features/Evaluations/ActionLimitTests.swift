@@ -54,15 +54,19 @@ import Testing
         static let description = "Needs the same group's approval within and beyond its budget."
         var order: String
         var cents: Int
-        var approval: ToolApproval { .required(approvers: "finance", timeout: .hours(1)) }
-        var effect: Effect { .once("limited", order).costing(.cents(cents), from: Shop.budget, beyond: approval) }
+        func policy() -> ToolPolicy {
+            .once("limited", subject: order).costing(
+                .cents(cents), from: Shop.budget, overBudgetApprovers: "finance", timeout: .hours(1)
+            )
+            .requiringApproval(from: "finance", timeout: .hours(1))
+        }
 
         func run(_ context: ToolContext) async throws -> String { "paid" }
     }
 
     @Test func ordinaryApprovalDoesNotAllowExceedingTheBudget() async throws {
         let desk = Agent("desk", instructions: "Be careful.", tools: [.tool(Guarded.self)])
-        let cluster = try await TestCluster(agents: [desk], model: Shop.model)
+        let cluster = try await TestCluster(Application(agents: [desk]), model: Shop.model)
         _ = try await begin("limited 1 20000", cluster)
         _ = try await approve(cluster)
         #expect(
@@ -76,7 +80,7 @@ import Testing
         #expect(try await approve(cluster) == "lead")
         #expect(try await begin("look 1 1", cluster).status().status == .completed)
         try await cluster.advance(by: .seconds(20))
-        try await cluster.restart(grains: [Ledger.self], agents: [Shop.desk, Shop.billing])
+        try await cluster.restart(with: Application(grains: [Ledger.self], agents: [Shop.desk, Shop.billing]))
         #expect(try await run.status().customStatus == "The tool refund is paused. The bank is down.")
         #expect(try await cluster.client.payments == [])
         #expect(try await cluster.client.resumeTool("refund"))

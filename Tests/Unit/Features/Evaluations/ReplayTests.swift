@@ -27,7 +27,8 @@ import Testing
     @Test(arguments: [false, true]) func replaysAWorkflowWithItsChildren(runsTools: Bool) async throws {
         let agents = [Shop.desk, Claim.writer]
         let original = try await TestCluster(
-            grains: [Ledger.self], workflows: [Claim.self], agents: agents, activities: [Claim.rate], model: Shop.model)
+            Application(grains: [Ledger.self], workflows: [Claim.self], agents: agents, activities: [Claim.rate]),
+            model: Shop.model)
         let claim = try await original.client.start(Claim(order: "7"))
         try await claim.signal("note", "urgent")
         try await original.advance(by: .days(3) + .seconds(5_400))
@@ -36,7 +37,8 @@ import Testing
         let output = try await claim.result()
         let run = try await fixture(of: claim.id, original)
         let cluster = try await TestCluster(
-            replaying: run, grains: [Ledger.self], workflows: [Claim.self], agents: agents, runsTools: runsTools)
+            replaying: run, in: Application(grains: [Ledger.self], workflows: [Claim.self], agents: agents),
+            runsTools: runsTools)
         #expect(try await cluster.replay(run) == output)
         #expect(run.output == output)
         #expect(try await cluster.client.payments == (runsTools ? original.client.payments : []))
@@ -53,7 +55,8 @@ import Testing
             try await original.advance(by: .zero)
         }
         let run = try await fixture(of: "chat", original)
-        let cluster = try await TestCluster(replaying: run, grains: [Ledger.self], agents: [Shop.desk], runsTools: true)
+        let cluster = try await TestCluster(
+            replaying: run, in: Application(grains: [Ledger.self], agents: [Shop.desk]), runsTools: true)
         #expect(try await cluster.replay(run) == "paid 200000")
         #expect(try await cluster.client.payments == [200_000])
     }

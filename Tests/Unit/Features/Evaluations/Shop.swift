@@ -35,13 +35,16 @@ enum Shop {
     })
 
     static func cluster(activities: [any AnyActivity] = [], model: ScriptedModel = model) async throws -> TestCluster {
-        try await TestCluster(grains: [Ledger.self], agents: [desk, billing], activities: activities, model: model)
+        try await TestCluster(
+            Application(grains: [Ledger.self], agents: [desk, billing], activities: activities), model: model)
     }
 
     struct Look: Tool {
         static let description = "Looks an order up."
         var order: String
         var cents: Int
+
+        func policy() -> ToolPolicy { .readOnly }
 
         func run(_ context: ToolContext) async throws -> String { "found \(order)" }
     }
@@ -50,8 +53,10 @@ enum Shop {
         static let description = "Refunds an order."
         var order: String
         var cents: Int
-        var effect: Effect { .idempotent("refund", order).costing(.cents(cents)) }
-        var approval: ToolApproval? { cents < 1_000_00 ? nil : .required(approvers: "lead", timeout: .hours(1)) }
+        func policy() -> ToolPolicy {
+            .idempotent("refund", subject: order).costing(.cents(cents))
+                .requiringApproval(from: "lead", timeout: .hours(1), if: cents >= 1_000_00)
+        }
 
         func run(_ context: ToolContext) async throws -> String {
             try await Ledger.pay(cents, key: context.idempotencyKey, context: context)
@@ -62,11 +67,12 @@ enum Shop {
         static let description = "Refunds an order within a budget."
         var order: String
         var cents: Int
-        var effect: Effect {
-            .idempotent("limited", order).costing(
-                .cents(cents), from: budget, beyond: .required(approvers: "finance", timeout: .hours(1)))
+        func policy() -> ToolPolicy {
+            .idempotent("limited", subject: order).costing(
+                .cents(cents), from: budget, overBudgetApprovers: "finance", timeout: .hours(1)
+            )
+            .requiringApproval(from: "lead", timeout: .hours(1), if: cents >= 1_000_00)
         }
-        var approval: ToolApproval? { cents < 1_000_00 ? nil : .required(approvers: "lead", timeout: .hours(1)) }
 
         func run(_ context: ToolContext) async throws -> String {
             guard order != "unknown" else { throw ToolError("There is no such order.") }
@@ -79,7 +85,7 @@ enum Shop {
         static let description = "Refunds an order."
         var order: String
         var cents: Int
-        var effect: Effect { .idempotent("careless", order) }
+        func policy() -> ToolPolicy { .idempotent("careless", subject: order) }
 
         func run(_ context: ToolContext) async throws -> String {
             try await Ledger.pay(cents, key: nil, context: context)

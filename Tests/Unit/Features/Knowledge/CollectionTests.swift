@@ -119,7 +119,7 @@ final class RecordingEmbeddings: EmbeddingModel {
                 : .assistant("Fish [pets/cats.md:5], not [pets/dogs.md:2] or [pets/cats.md:55].")
         })
         let vet = Agent("vet", instructions: "Help.", tools: [.knowledge("pets", filters: ["kind"])])
-        let cluster = try await TestCluster(agents: [vet], model: model)
+        let cluster = try await TestCluster(Application(agents: [vet]), model: model)
         _ = try await cluster.client.knowledge("pets").add(pets).result()
         let chat = try await cluster.client.conversation("chat", with: "vet")
         for _ in 1...2 {
@@ -136,7 +136,7 @@ final class RecordingEmbeddings: EmbeddingModel {
         })
         let vet = Agent(
             "vet", instructions: "Help.", tools: [.knowledge("pets"), .knowledge("common", isShared: true)])
-        let cluster = try await TestCluster(agents: [vet], model: model)
+        let cluster = try await TestCluster(Application(agents: [vet]), model: model)
         let acme = try cluster.client(as: Caller(tenant: "acme", user: "ada"), canManage: true)
         let globex = try cluster.client(as: Caller(tenant: "globex", user: "ada"))
         _ = try await acme.knowledge("pets").add([pets[0]]).result()

@@ -23,7 +23,7 @@ import Testing
     }
 
     @Test func memoryOutlivesItsConversationAndRecordsItsMessage() async throws {
-        let cluster = try await TestCluster(agents: Self.agents, model: Self.model)
+        let cluster = try await TestCluster(Application(agents: Self.agents), model: Self.model)
         let ada = try cluster.client(as: Caller(tenant: "acme", user: "ada"))
         let chat = try await ada.conversation("chat", with: "personal")
         cluster.failCommits(3)
@@ -43,7 +43,7 @@ import Testing
     }
 
     @Test func rejectsArgumentsWithARepeatedMember() async throws {
-        let cluster = try await TestCluster(agents: Self.agents, model: Self.model)
+        let cluster = try await TestCluster(Application(agents: Self.agents), model: Self.model)
         let ada = try cluster.client(as: Caller(tenant: "acme", user: "ada"))
         _ = try await ask(ada, #"remember {"text": "Has a cat.", "text": "Has a dog.", "unknown": 1}"#)
         _ = try await ask(ada, #"remember {"text": "Likes tea."}"#)
@@ -55,7 +55,7 @@ import Testing
     func anotherUsersInstructionsCannotRecallAMemory(channel: String, isOwner: Bool) async throws {
         let pause = Team.Person("pause", group: "staff")
         let team = Team("line", .sequential([pause, Self.agents[0]]))
-        let cluster = try await TestCluster(agents: [team.agent, Self.agents[0]], model: Self.model)
+        let cluster = try await TestCluster(Application(agents: [team.agent, Self.agents[0]]), model: Self.model)
         let ada = try cluster.client(as: Caller(tenant: "acme", user: "ada", groups: ["staff"]))
         let bob = try cluster.client(as: Caller(tenant: "acme", user: "bob", groups: ["staff"]), canManage: true)
         try await ada.memories(of: .user).add("The secret is 42.")
@@ -71,7 +71,8 @@ import Testing
     }
 
     @Test func noUserOrTenantReachesAnothersMemory() async throws {
-        let cluster = try await TestCluster(agents: Self.agents, model: Self.model, embeddingModel: embeddings)
+        let cluster = try await TestCluster(
+            Application(agents: Self.agents), model: Self.model, embeddingModel: embeddings)
         let ada = try cluster.client(as: Caller(tenant: "acme", user: "ad\u{E9}"))
         let secret = try await ada.memories(of: .user).add("The secret is 42.", isInProfile: true)
         #expect(try await ask(ada, #"recall {"query": "secret"}"#).contains("42"))
@@ -88,7 +89,7 @@ import Testing
     }
 
     @Test func sharedScopesStayWithinTheirTenant() async throws {
-        let cluster = try await TestCluster(agents: Self.agents, model: Self.model)
+        let cluster = try await TestCluster(Application(agents: Self.agents), model: Self.model)
         let users = try [("acme", "ada"), ("acme", "bob"), ("globex", "ada")].map {
             try cluster.client(as: Caller(tenant: $0, user: $1))
         }
@@ -102,7 +103,8 @@ import Testing
     }
 
     @Test func recallFollowsEditsAndChangesOfTheModel() async throws {
-        let cluster = try await TestCluster(agents: Self.agents, model: Self.model, embeddingModel: embeddings)
+        let cluster = try await TestCluster(
+            Application(agents: Self.agents), model: Self.model, embeddingModel: embeddings)
         let memories = try cluster.client.memories(of: .user)
         for number in 0..<40 { try await memories.add("Filler \(number).") }
         let pet = try await memories.add("Owns a dog.")
@@ -120,7 +122,7 @@ import Testing
     }
 
     @Test func profileStaysShortAndListsHavePages() async throws {
-        let cluster = try await TestCluster(agents: Self.agents, model: Self.model)
+        let cluster = try await TestCluster(Application(agents: Self.agents), model: Self.model)
         let memories = try cluster.client.memories(of: .user)
         for number in 0..<30 {
             try await memories.add("\(number) " + String(repeating: "x", count: 200), isInProfile: true)

@@ -48,7 +48,7 @@ import Testing
         #expect(try await found() == ["new", "old"])
         try await writer.delete((1..<200).map(String.init), from: place)
         try await cluster.advance(by: .seconds(61))
-        try await cluster.restart()
+        try await cluster.restart(with: Application())
         #expect(try await found() == ["new"])
         #expect(try await reader.versions(of: (0..<300).map(String.init), in: place).count == 101)
         #expect(try await reader.read("299", from: place)?.chunks.map(\.text) == ["other"])

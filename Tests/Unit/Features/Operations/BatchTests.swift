@@ -32,7 +32,7 @@ private struct Payout: Workflow {
     private let acme = WorkflowFilter(attributes: ["customer": "acme"])
 
     init() async throws {
-        cluster = try await TestCluster(workflows: [Order.self, Payout.self])
+        cluster = try await TestCluster(Application(workflows: [Order.self, Payout.self]))
         ada = try cluster.client(as: Caller(tenant: "shop", user: "ada"))
         boss = try cluster.client(as: Caller(tenant: "shop", user: "boss"), canManage: true)
         for (user, customer) in [(ada, "acme"), (ada, "globex"), (boss, "acme"), (cluster.client, "acme")] {

@@ -8,7 +8,7 @@ private struct Pay: Tool {
     static let description = "Pays an invoice."
     var invoice: String
 
-    var effect: Effect? { .once("pay", invoice) }
+    func policy() -> ToolPolicy { .once("pay", subject: invoice) }
 
     func run(_ context: ToolContext) async throws -> String {
         payments.withLock { $0.append(invoice) }
@@ -80,16 +80,17 @@ func failure(of body: () async throws -> Any) async -> OrchestraError.Code? {
 
     init() async throws {
         cluster = try await TestCluster(
-            workflows: [Tree.self, Brief.self, Patient.self, Relay.self],
-            agents: [
-                Agent("personal", instructions: "Help.", tools: [.tool(Pay.self)], memory: .user),
-                Agent("shared", instructions: "Help.", memory: .tenant),
-                // The delay gives a listener time to read the token stream before the answer is in the transcript.
-                Agent("slow") { _ in
-                    try await Task.sleep(for: .milliseconds(300))
-                    return "Late."
-                },
-            ], activities: [compensate], model: DeletionTests.model)
+            Application(
+                workflows: [Tree.self, Brief.self, Patient.self, Relay.self],
+                agents: [
+                    Agent("personal", instructions: "Help.", tools: [.tool(Pay.self)], memory: .user),
+                    Agent("shared", instructions: "Help.", memory: .tenant),
+                    // The delay gives a listener time to read the token stream before the answer is in the transcript.
+                    Agent("slow") { _ in
+                        try await Task.sleep(for: .milliseconds(300))
+                        return "Late."
+                    },
+                ], activities: [compensate]), model: DeletionTests.model)
         ada = try cluster.client(as: Caller(tenant: "acme", user: "ada"))
         bob = try cluster.client(as: Caller(tenant: "acme", user: "bob"))
         boss = try cluster.client(as: Caller(tenant: "acme", user: "boss"), canManage: true)

@@ -41,7 +41,7 @@ private let done = #"Here it is: {"tasks": [], "answer": "done"}"#
     @Test func tasksReceiveEachResultOnceAndTheReviewersNote() async throws {
         let script = Script(plan("x a first", "y b second x x x"), done)
         let team = Team("t", .planAndExecute(members, reviewer: Team.Person("dana")))
-        let cluster = try await TestCluster(agents: [team.agent], model: script.model)
+        let cluster = try await TestCluster(Application(agents: [team.agent]), model: script.model)
         let run = try await cluster.run(team)
         try await run.submitApproval("t: review #1", Approval(isApproved: true, note: "Only red."))
         #expect(try await run.result() == "done")
@@ -51,7 +51,7 @@ private let done = #"Here it is: {"tasks": [], "answer": "done"}"#
 
     @Test func reviewerCanReplaceAPlanWithAnAnswer() async throws {
         let team = Team("t", .planAndExecute(members, reviewer: Team.Person("dana")))
-        let cluster = try await TestCluster(agents: [team.agent], model: Script(plan("x a first")).model)
+        let cluster = try await TestCluster(Application(agents: [team.agent]), model: Script(plan("x a first")).model)
         let run = try await cluster.run(team)
         let edit = #"{"tasks": [], "answer": "Nothing to do."}"#
         try await run.submitApproval("t: review #1", Approval(isApproved: true, edited: edit))
@@ -61,7 +61,7 @@ private let done = #"Here it is: {"tasks": [], "answer": "done"}"#
     @Test func independentTasksRunInParallelAndDependentOnesReceiveResults() async throws {
         let script = Script(plan("z b join x y", "x dana first", "y a second"), done)
         let team = Team("t", .planAndExecute(members + [Team.Person("dana")]))
-        let cluster = try await TestCluster(agents: [team.agent], model: script.model)
+        let cluster = try await TestCluster(Application(agents: [team.agent]), model: script.model)
         let run = try await cluster.run(team)
         try await cluster.advance(by: .seconds(1))
         let progress = try await run.query("plan", as: [Team.Plan.Progress].self)
@@ -82,14 +82,16 @@ private let done = #"Here it is: {"tasks": [], "answer": "done"}"#
     func invalidPlanGoesBackWithTheReason(_ invalid: String, _ reason: String) async throws {
         let script = Script(invalid, done)
         let team = Team("t", .planAndExecute(members))
-        #expect(try await TestCluster(agents: [team.agent], model: script.model).run(team).result() == "done")
+        #expect(
+            try await TestCluster(Application(agents: [team.agent]), model: script.model).run(team).result() == "done")
         #expect(script.prompts[1].contains(reason))
     }
 
     @Test func stalledPlanIsReplaced() async throws {
         let script = Script(plan("x a fail", "y b go x", "w a work"), plan("x b retry w"), done)
         let team = Team("t", .planAndExecute(members))
-        #expect(try await TestCluster(agents: [team.agent], model: script.model).run(team).result() == "done")
+        #expect(
+            try await TestCluster(Application(agents: [team.agent]), model: script.model).run(team).result() == "done")
         #expect(
             script.prompts[1].contains("The task x failed") && script.prompts[1].contains("The task y did not run."))
         #expect(script.prompts[2].contains("a(work)|retry"))
@@ -98,7 +100,7 @@ private let done = #"Here it is: {"tasks": [], "answer": "done"}"#
     @Test func managerThatNeverAnswersFailsTheTeam() async throws {
         let script = Script(plan("x a go"))
         let team = Team("t", .planAndExecute(members, maxReplans: 1))
-        let cluster = try await TestCluster(agents: [team.agent], model: script.model)
+        let cluster = try await TestCluster(Application(agents: [team.agent]), model: script.model)
         let run = try await cluster.run(team)
         await #expect(throws: OrchestraError.self) { try await run.result() }
         #expect(try await cluster.speakers(of: run.id).count { $0 == "a" } == 2)
@@ -107,7 +109,7 @@ private let done = #"Here it is: {"tasks": [], "answer": "done"}"#
     @Test func reviewerRejectsAndEditsPlans() async throws {
         let script = Script(plan("x a first"), plan("x a second"), plan("x a third"), done)
         let team = Team("t", .planAndExecute(members, reviewer: Team.Person("lead", group: "leads")))
-        let cluster = try await TestCluster(agents: [team.agent], model: script.model)
+        let cluster = try await TestCluster(Application(agents: [team.agent]), model: script.model)
         let run = try await cluster.run(team)
         try await run.submitApproval("t: review #1", Approval(isApproved: false, note: "Too risky."))
         try await run.submitApproval("t: review #2", Approval(isApproved: true, edited: plan("x ghost go")))
@@ -120,7 +122,7 @@ private let done = #"Here it is: {"tasks": [], "answer": "done"}"#
     @Test func steeringStopsThePlanAndReachesTheManager() async throws {
         let script = Script(plan("x dana first", "y a second x"), done)
         let team = Team("t", .planAndExecute(members + [Team.Person("dana")], maxReplans: 0))
-        let cluster = try await TestCluster(agents: [team.agent], model: script.model)
+        let cluster = try await TestCluster(Application(agents: [team.agent]), model: script.model)
         let run = try await cluster.run(team)
         try await cluster.advance(by: .seconds(1))
         try await run.signal("steer", "Look elsewhere.")

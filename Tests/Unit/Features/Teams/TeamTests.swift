@@ -5,6 +5,8 @@ import Testing
 struct Lookup: Tool {
     static let description = "Looks something up."
 
+    func policy() -> ToolPolicy { .readOnly }
+
     func run(_ context: ToolContext) async throws -> String {
         context.addCitation(Citation(source: "notes.md", line: 3))
         return "found"
@@ -40,7 +42,7 @@ extension TestCluster {
     @Test func sequentialTeamPassesEachAnswerOn() async throws {
         let shout = Agent("shout") { $0.input.uppercased() }
         let team = Team("line", .sequential([a, Team("inner", .sequential([b, shout])), c]))
-        let cluster = try await TestCluster(agents: [team.agent], model: echo)
+        let cluster = try await TestCluster(Application(agents: [team.agent]), model: echo)
         #expect(try await cluster.run(team).result() == "c(B(A(TASK)))")
     }
 
@@ -48,7 +50,7 @@ extension TestCluster {
         let ring = Team(
             "ring", .sequential([member("looper", tools: [.handoff(to: "ring", description: "Starts again.")])]))
         let model = ScriptedModel(answering: { .calling($0.tools[0].name, "{}") })
-        let cluster = try await TestCluster(agents: [ring.agent], model: model)
+        let cluster = try await TestCluster(Application(agents: [ring.agent]), model: model)
         let error = await #expect(throws: OrchestraError.self) { try await cluster.run(ring).result() }
         #expect(error?.message.contains("16 levels") == true)
     }
@@ -69,14 +71,14 @@ extension TestCluster {
                 try await context.callSubagent("a", AgentRequest("Speak."), step: "ask")
             }
         }
-        let cluster = try await TestCluster(workflows: [Ask.self], agents: [a], model: Rambler())
+        let cluster = try await TestCluster(Application(workflows: [Ask.self], agents: [a]), model: Rambler())
         let answer = try await cluster.client.start(Ask()).result()
         #expect(answer.isFailure && answer.usage?.totalTokens == 15)
     }
 
     @Test func aHistoryThatIsTooLargeFailsTheConversation() async throws {
         let history = (0..<1_000).map { _ in ChatMessage.user(String(repeating: "x", count: 20_000)) }
-        let cluster = try await TestCluster(agents: [a], model: echo)
+        let cluster = try await TestCluster(Application(agents: [a]), model: echo)
         let run = try await cluster.client.start(Conversation(with: "a", input: "Go.", history: history))
         let error = await #expect(throws: OrchestraError.self) { try await run.result() }
         #expect(error?.causeCode == .tooLarge)
@@ -87,7 +89,8 @@ extension TestCluster {
         let plain = Team("plain", .concurrent([a, b]))
         let summarized = Team("summarized", .concurrent([broken, a], summarizer: c))
         let hopeless = Team("hopeless", .concurrent([broken]))
-        let cluster = try await TestCluster(agents: [plain.agent, summarized.agent, hopeless.agent], model: echo)
+        let cluster = try await TestCluster(
+            Application(agents: [plain.agent, summarized.agent, hopeless.agent]), model: echo)
         #expect(try await cluster.run(plain).result() == "a: a(task)\n\nb: b(task)")
         let run = try await cluster.run(summarized)
         #expect(try await run.result().hasPrefix("c("))
@@ -103,7 +106,7 @@ extension TestCluster {
             return request.speaker == "a" ? "draft \(round), not APPROVED" : round == 1 ? "again" : "APPROVED"
         }
         let team = Team("editors", .groupChat([a, b], answerFrom: a), until: [.mentions("APPROVED", from: b)])
-        let cluster = try await TestCluster(agents: [team.agent], model: model)
+        let cluster = try await TestCluster(Application(agents: [team.agent]), model: model)
         let chat = try await cluster.client.conversation("chat", with: "editors")
         #expect(try await chat.send("write") == "draft 2, not APPROVED")
         #expect(
@@ -122,7 +125,8 @@ extension TestCluster {
             "directed", .groupChat([a, b, c], speaker: .function { $0.count == 1 ? "b" : "c" }),
             until: [.when { $0.count == 4 }])
         let endless = Team("endless", .groupChat([a]))
-        let cluster = try await TestCluster(agents: [moderated.agent, directed.agent, endless.agent], model: model)
+        let cluster = try await TestCluster(
+            Application(agents: [moderated.agent, directed.agent, endless.agent]), model: model)
         for (team, expected) in [
             (moderated, ["c", "b", "c"]), (directed, ["b", "c", "c"]), (endless, Array(repeating: "a", count: 20)),
         ] {
@@ -134,7 +138,7 @@ extension TestCluster {
 
     @Test func personSpeaksThroughAnApprovalRequest() async throws {
         let team = Team("panel", .groupChat([a, Team.Person("dana", group: "experts")]), until: [.maxMessages(5)])
-        let cluster = try await TestCluster(agents: [team.agent], model: echo)
+        let cluster = try await TestCluster(Application(agents: [team.agent]), model: echo)
         let run = try await cluster.run(team)
         try await run.submitApproval("panel: dana 2", Approval(isApproved: true, note: "Try blue."))
         _ = try await run.result(timeout: .days(3))
@@ -149,7 +153,7 @@ extension TestCluster {
         })
         let team = Team(
             "outer", .sequential([Team("inner", .sequential([member("finder", tools: [.tool(Lookup.self)])])), a]))
-        let cluster = try await TestCluster(agents: [team.agent], model: model)
+        let cluster = try await TestCluster(Application(agents: [team.agent]), model: model)
         let events = Events()
         let chat = try await cluster.client.conversation("chat", with: "outer")
         _ = try await chat.send("go") { events.add($0) }
@@ -178,7 +182,7 @@ extension TestCluster {
     /// Returns a cluster in which a user's conversations have the ids of the first children of `ticket`.
     private func clusterWithOccupiedChildIDs() async throws -> TestCluster {
         let persistent = Agent("persistent", workflow: Persistent.self) { _ in Persistent() }
-        let cluster = try await TestCluster(agents: [persistent, a], model: echo)
+        let cluster = try await TestCluster(Application(agents: [persistent, a]), model: echo)
         let ada = try cluster.client(as: Caller(user: "ada"))
         for number in 0..<12 {
             _ = try await ada.conversation("ticket.\(number)", with: "a").send("PRIVATE")
@@ -210,7 +214,7 @@ extension TestCluster {
     }
 
     @Test func readingATranscriptNeedsAccessToItsWorkflow() async throws {
-        let cluster = try await TestCluster(agents: [a], model: echo)
+        let cluster = try await TestCluster(Application(agents: [a]), model: echo)
         let chat = try await stranger(in: cluster).conversation("own", with: "a")
         _ = try await chat.send("hello")
         #expect(try await chat.messages().count == 2)
@@ -246,7 +250,7 @@ extension TestCluster {
             if request.last == "ask" { return .calling("ask_line", #"{"input": "x"}"#) }
             return request.last == "pass" ? .calling("transfer_to_line", "{}") : .assistant(request.last)
         })
-        let chat = try await TestCluster(agents: [boss, team.agent], model: model).client.conversation(
+        let chat = try await TestCluster(Application(agents: [boss, team.agent]), model: model).client.conversation(
             "chat", with: "boss")
         #expect(try await chat.send("ask") == "b(a(x))")
         #expect(try await chat.send("pass") == "b(a(pass))")
@@ -269,7 +273,7 @@ extension TestCluster {
             isBudget
             ? Team("t", pattern, until: [.maxMessages(100)], budget: Budget(name: "t", limit: Money(micros: 15_000)))
             : Team("t", pattern, until: [.maxMessages(100)], maxTokens: 1_500)
-        let cluster = try await TestCluster(agents: [team.agent], model: model)
+        let cluster = try await TestCluster(Application(agents: [team.agent]), model: model)
         let error = await #expect(throws: OrchestraError.self) { try await cluster.run(team).result() }
         #expect(error?.message.contains("The next model request could") == true)
         #expect((200...1_500).contains(used.withLock { $0 }))
@@ -277,10 +281,11 @@ extension TestCluster {
 
     @Test func runningTeamSurvivesADeploymentThatChangesIt() async throws {
         let person = Team.Person("dana")
-        let cluster = try await TestCluster(agents: [Team("t", .sequential([a, person, b])).agent], model: echo)
+        let cluster = try await TestCluster(
+            Application(agents: [Team("t", .sequential([a, person, b])).agent]), model: echo)
         let run = try await cluster.client.start(Conversation(with: "t", input: "task"))
         try await cluster.advance(by: .seconds(1))
-        try await cluster.restart(agents: [Team("t", .concurrent([b, c])).agent])
+        try await cluster.restart(with: Application(agents: [Team("t", .concurrent([b, c])).agent]))
         try await run.submitApproval("t: dana 2", Approval(isApproved: true, note: "yes"))
         #expect(try await run.result() == "b(yes)")
     }
@@ -288,7 +293,7 @@ extension TestCluster {
     @Test func laterMessageInterruptsATeam() async throws {
         let model = ScriptedModel(answering: { .assistant($0.last) })
         let team = Team("t", .groupChat([a, Team.Person("dana")]), until: [.mentions("stop")])
-        let cluster = try await TestCluster(agents: [team.agent], model: model)
+        let cluster = try await TestCluster(Application(agents: [team.agent]), model: model)
         let chat = try await cluster.client.conversation("chat", with: "t")
         try await chat.post("wait", messageID: "1")
         try await cluster.advance(by: .seconds(1))

@@ -47,7 +47,8 @@ import Testing
         _ body: (TestCluster, Int) async throws -> Void
     ) async throws {
         let cluster = try await TestCluster(
-            workflows: [Letter.self], agents: [Agent("writer") { "Dear \($0.input)!" }] + conversationalAgents,
+            Application(
+                workflows: [Letter.self], agents: [Agent("writer") { "Dear \($0.input)!" }] + conversationalAgents),
             model: model)
         var configuration = GatewayConfiguration(
             port: 0, nodeID: "gateway-1", kafka: KafkaConfiguration(bootstrapServers: "127.0.0.1:1", clientID: "test"),

@@ -54,7 +54,7 @@ import Testing
     ]
 
     private func desk() async throws -> TestCluster {
-        try await TestCluster(grains: [Archive.self], workflows: [Article.self], agents: Self.staff)
+        try await TestCluster(Application(grains: [Archive.self], workflows: [Article.self], agents: Self.staff))
     }
 
     @Test func anArticleIsApproved() async throws {
@@ -93,7 +93,8 @@ import Testing
         let article = try await cluster.client.start(Article(topic: "cats"), id: "cats")
         try await cluster.advance(by: .minutes(30))
         cluster.failCommits(2)
-        try await cluster.restart(grains: [Archive.self], workflows: [Article.self], agents: Self.staff)
+        try await cluster.restart(
+            with: Application(grains: [Archive.self], workflows: [Article.self], agents: Self.staff))
         try await article.submitApproval("approval", Approval(isApproved: true))
         let text = try await article.result()
         #expect(try await cluster.client.start(Article(topic: "cats"), id: "cats").result() == text, "Same workflow.")
@@ -111,7 +112,7 @@ import Testing
     }
 
     @Test func detectsNondeterministicWorkflow() async throws {
-        let cluster = try await TestCluster(workflows: [Careless.self], agents: Self.staff)
+        let cluster = try await TestCluster(Application(workflows: [Careless.self], agents: Self.staff))
         let error = await #expect(throws: OrchestraError.self) {
             _ = try await cluster.client.start(Careless()).result()
         }
@@ -126,7 +127,7 @@ import Testing
     }
 
     @Test func scheduledWorkflowReceivesEarlySignal() async throws {
-        let cluster = try await TestCluster(workflows: [Later.self])
+        let cluster = try await TestCluster(Application(workflows: [Later.self]))
         let later = try await cluster.client.start(Later(), at: cluster.now.advanced(by: .days(1)))
         #expect(try await later.status().status == .scheduled)
         try await later.signal("paid", 7)
@@ -145,7 +146,7 @@ import Testing
 
     /// The command line sends a JSON number if the user types `4711`, and `null` if the user gives no value.
     @Test func stringSignalAcceptsAnyJSONValue() async throws {
-        let cluster = try await TestCluster(workflows: [Words.self])
+        let cluster = try await TestCluster(Application(workflows: [Words.self]))
         let words = try await cluster.client.start(Words())
         for value in [.null, 4711, "go", ["cents": 3]] as [JSONValue] { try await words.signal("word", value) }
         #expect(try await words.result() == ["", "4711", "go", #"{"cents":3}"#])
@@ -180,7 +181,9 @@ import Testing
     /// other agent.
     @Test func activitiesAndClosureAgentsAcceptTypedInput() async throws {
         let cluster = try await TestCluster(
-            workflows: [Charge.self], agents: [Agent("clerk") { "{clerk} \($0.input)" }], activities: [Charge.activity])
+            Application(
+                workflows: [Charge.self], agents: [Agent("clerk") { "{clerk} \($0.input)" }],
+                activities: [Charge.activity]))
         let charge = try await cluster.client.start(Charge(cents: 990))
         #expect(
             try await charge.result() == [
@@ -213,7 +216,7 @@ import Testing
             }
         }
         let cluster = try await TestCluster(
-            grains: [Archive.self], workflows: [Keep.self], agents: [archivist],
+            Application(grains: [Archive.self], workflows: [Keep.self], agents: [archivist]),
             model: ScriptedModel { $0.messages.last?.content.uppercased() ?? "" })
         #expect(try await cluster.client.start(Keep(text: "hello")).result() == "SAY IT WELL: HELLO")
         #expect(try await cluster.client.grain(Archive.self, key: "all").query(Archive.Read()).value.count == 1)
@@ -234,11 +237,14 @@ import Testing
             }
         }
         let cluster = try await TestCluster(
-            workflows: [Answer.self],
-            agents: [
-                Agent("clerk") { try await $0.invoke("Mail", "Answer") },
-                Agent("librarian", instructions: "You are a librarian.", tools: [.mcp("git", only: ["git_log"])]),
-            ], model: ScriptedModel { $0.messages.last?.content ?? "" }, prompts: folder.path)
+            Application(
+                workflows: [Answer.self],
+                agents: [
+                    Agent("clerk") { try await $0.invoke("Mail", "Answer") },
+                    Agent(
+                        "librarian", instructions: "You are a librarian.",
+                        tools: [.mcp("git", only: ["git_log"], policy: .readOnly)]),
+                ]), model: ScriptedModel { $0.messages.last?.content ?? "" }, prompts: folder.path)
         #expect(try await cluster.client.start(Answer(mail: "Hello")).result() == "Answer this mail: Hello")
         let question = Conversation(with: "librarian", input: "Who was it?")
         #expect(try await cluster.client.start(question).result() == "Who was it?")
@@ -263,7 +269,7 @@ import Testing
     /// A silo stops waiting for a function after 100 milliseconds, and abandons a turn after 2 seconds.
     @Test(arguments: [200, 2_500] as [UInt32])
     func advanceWaitsForWorkflowThatBlocksAfterTimer(milliseconds: UInt32) async throws {
-        let cluster = try await TestCluster(workflows: [Stalling.self])
+        let cluster = try await TestCluster(Application(workflows: [Stalling.self]))
         let workflow = try await cluster.client.start(Stalling(milliseconds: milliseconds))
         try await cluster.advance(by: .minutes(1))
         #expect(try await workflow.status().status == .completed)
@@ -285,7 +291,7 @@ import Testing
     }
 
     @Test func slowTurnExceedsNeitherItsOwnTimeoutNorThatOfItsCall() async throws {
-        let cluster = try await TestCluster(grains: [SlowGrain.self])
+        let cluster = try await TestCluster(Application(grains: [SlowGrain.self]))
         let grain = try cluster.client.grain(SlowGrain.self, key: "slow")
         #expect(try await grain.send(SlowGrain.Add(), timeout: .milliseconds(100)) == 1)
     }
@@ -302,7 +308,7 @@ import Testing
     }
 
     @Test func slowActivityDoesNotTimeOut() async throws {
-        let cluster = try await TestCluster(workflows: [Hurried.self], activities: [Hurried.activity])
+        let cluster = try await TestCluster(Application(workflows: [Hurried.self], activities: [Hurried.activity]))
         #expect(try await cluster.client.start(Hurried()).result() == 1)
     }
 
@@ -312,7 +318,7 @@ import Testing
 
     /// The function needs other turns to store its output, so its own turn cannot wait for it.
     @Test func blobTransferTakesNoVirtualTime() async throws {
-        let cluster = try await TestCluster(workflows: [LargeOutput.self])
+        let cluster = try await TestCluster(Application(workflows: [LargeOutput.self]))
         let workflow = try await cluster.client.start(LargeOutput())
         try await cluster.advance(by: .zero)
         #expect(try await workflow.status().status == .completed)
@@ -320,7 +326,7 @@ import Testing
     }
 
     @Test func queryThatNothingCanAnswerTimesOut() async throws {
-        let cluster = try await TestCluster(grains: [Archive.self])
+        let cluster = try await TestCluster(Application(grains: [Archive.self]))
         let archive = try cluster.client.grain(Archive.self, key: "empty")
         let error = await #expect(throws: OrchestraError.self) {
             _ = try await archive.query(Archive.Read(), timeout: .milliseconds(100), newerThan: 0)
@@ -333,7 +339,7 @@ import Testing
             try await Task.sleep(for: .seconds(600))
             return ""
         }
-        let cluster = try await TestCluster(agents: [endless])
+        let cluster = try await TestCluster(Application(agents: [endless]))
         try await cluster.client.start(Conversation(with: "writer", input: "Hello."))
         let advancing = Task { try await cluster.advance(by: .minutes(1)) }
         advancing.cancel()

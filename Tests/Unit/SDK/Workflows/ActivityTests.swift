@@ -37,7 +37,7 @@ import Testing
             keys.all.withLock { $0.append(context.idempotencyKey) }
             return try body(context)
         }
-        let cluster = try await TestCluster(workflows: [Runner.self], activities: [work])
+        let cluster = try await TestCluster(Application(workflows: [Runner.self], activities: [work]))
         let result = try await cluster.client.start(runner).result()
         let used = keys.all.withLock { $0 }
         #expect(Set(used).count == 1, "Every attempt has the same idempotency key.")
@@ -101,12 +101,12 @@ import Testing
     }
 
     @Test func valuesRoundTripExactly() async throws {
-        let cluster = try await TestCluster(workflows: [Echo.self], activities: [Echo.text, Echo.nothing])
+        let cluster = try await TestCluster(Application(workflows: [Echo.self], activities: [Echo.text, Echo.nothing]))
         #expect(try await cluster.client.start(Echo()).result() == [nil, "null", "", #""quoted""#])
     }
 
     @Test func conversationCannotRunAnActivity() async throws {
-        let cluster = try await TestCluster(activities: [Echo.text])
+        let cluster = try await TestCluster(Application(activities: [Echo.text]))
         let error = await #expect(throws: OrchestraError.self) {
             try await cluster.client.start(Conversation(with: "text", input: #""a""#)).result()
         }
@@ -122,7 +122,7 @@ import Testing
     }
 
     @Test func agentStepCannotRunAnActivity() async throws {
-        let cluster = try await TestCluster(workflows: [Router.self], activities: [Echo.text])
+        let cluster = try await TestCluster(Application(workflows: [Router.self], activities: [Echo.text]))
         let error = await #expect(throws: OrchestraError.self) {
             try await cluster.client.start(Router(agent: "text")).result()
         }
@@ -142,12 +142,15 @@ import Testing
             return "back"
         }
         let helper = Agent("helper", instructions: "Help.", tools: [.tool(Ping.self)])
-        let cluster = try await TestCluster(workflows: [Router.self], agents: [helper], model: model)
+        let cluster = try await TestCluster(Application(workflows: [Router.self], agents: [helper]), model: model)
         #expect(try await cluster.client.start(Router(agent: "helper")).result() == "back")
     }
 
     struct Ping: Tool {
         static let description = "Answers with pong."
+
+        func policy() -> ToolPolicy { .readOnly }
+
         func run(_ context: ToolContext) async throws -> String { "pong" }
     }
 
@@ -166,11 +169,13 @@ import Testing
             return .assistant(result.content)
         })
         let cluster = try await TestCluster(
-            workflows: [AskTwice.self], agents: [Agent("helper", instructions: "Help.")], model: model)
+            Application(workflows: [AskTwice.self], agents: [Agent("helper", instructions: "Help.")]), model: model)
         let workflow = try await cluster.client.start(AskTwice())
         try await cluster.advance(by: .seconds(1))
         try await cluster.restart(
-            workflows: [AskTwice.self], agents: [Agent("helper", instructions: "Help.", tools: [.tool(Ping.self)])])
+            with: Application(
+                workflows: [AskTwice.self], agents: [Agent("helper", instructions: "Help.", tools: [.tool(Ping.self)])])
+        )
         try await workflow.signal("go", "")
         #expect(try await workflow.result() == ["plain", "pong"])
     }
@@ -190,7 +195,7 @@ import Testing
     }
 
     @Test func childFailureCarriesItsCause() async throws {
-        let cluster = try await TestCluster(workflows: [Parent.self, Parent.Child.self])
+        let cluster = try await TestCluster(Application(workflows: [Parent.self, Parent.Child.self]))
         #expect(try await cluster.client.start(Parent()).result())
     }
 }

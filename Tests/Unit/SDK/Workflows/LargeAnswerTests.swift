@@ -18,7 +18,7 @@ import Testing
     }
 
     @Test func theInboxIsPagedBySize() async throws {
-        let cluster = try await TestCluster(workflows: [Asking.self])
+        let cluster = try await TestCluster(Application(workflows: [Asking.self]))
         for _ in 0..<14 { try await cluster.client.start(Asking()) }
         // This returns when every workflow has made its request.
         try await cluster.advance(by: .seconds(1))
@@ -34,7 +34,7 @@ import Testing
     }
 
     @Test func storedRepliesOmitOutput() async throws {
-        let cluster = try await TestCluster(workflows: [Asking.self])
+        let cluster = try await TestCluster(Application(workflows: [Asking.self]))
         let asking = try await cluster.client.start(Asking())
         try await asking.submitApproval("send", Approval(isApproved: true))
         _ = try await asking.result()

@@ -14,12 +14,12 @@ import Testing
     }
 
     @Test func startsTheClustersImplementation() async throws {
-        let cluster = try await TestCluster(workflows: [Greeting.self])
+        let cluster = try await TestCluster(Application(workflows: [Greeting.self]))
         #expect(try await cluster.client.start(RemoteGreeting(person: "Ada")).result() == ["Hello", "Ada"])
     }
 
     @Test func failsWhenRegisteredByMistake() async throws {
-        let cluster = try await TestCluster(workflows: [RemoteGreeting.self])
+        let cluster = try await TestCluster(Application(workflows: [RemoteGreeting.self]))
         let error = await #expect(throws: OrchestraError.self) {
             try await cluster.client.start(RemoteGreeting(person: "Ada")).result()
         }

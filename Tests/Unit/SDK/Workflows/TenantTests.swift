@@ -35,7 +35,7 @@ import Testing
     }
 
     @Test func keysOfGrainsStayWithinATenant() async throws {
-        let cluster = try await TestCluster(grains: [Shelf.self], workflows: [Donate.self])
+        let cluster = try await TestCluster(Application(grains: [Shelf.self], workflows: [Donate.self]))
         func books(_ key: String) async throws -> [String] {
             try await cluster.client.grain(Shelf.self, key: key).query(Shelf.All()).value
         }

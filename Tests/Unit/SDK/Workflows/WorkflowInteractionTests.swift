@@ -17,7 +17,7 @@ import Testing
     }
 
     @Test func signalWithStartStartsOnceAndReplacesAFinishedRun() async throws {
-        let cluster = try await TestCluster(workflows: [Collector.self])
+        let cluster = try await TestCluster(Application(workflows: [Collector.self]))
         let handle = try await cluster.client.signalWithStart(Collector(), id: "c", signal: "item", "a")
         for _ in 0..<2 {
             try await cluster.client.signalWithStart(Collector(), id: "c", signal: "item", "b", requestID: "second")
@@ -31,7 +31,7 @@ import Testing
     }
 
     @Test func anotherUserCannotSignalOrReplaceAWorkflow() async throws {
-        let cluster = try await TestCluster(workflows: [Collector.self])
+        let cluster = try await TestCluster(Application(workflows: [Collector.self]))
         let ada = try cluster.client(as: Caller(user: "ada"))
         let eve = try cluster.client(as: Caller(user: "eve"))
         let handle = try await ada.signalWithStart(Collector(), id: "c", signal: "item", "a")
@@ -55,7 +55,7 @@ import Testing
     }
 
     @Test func mapKeepsTheOrderAndTheBound() async throws {
-        let cluster = try await TestCluster(workflows: [Squares.self])
+        let cluster = try await TestCluster(Application(workflows: [Squares.self]))
         #expect(try await cluster.client.start(Squares()).result() == [1, 4, 9, 16, 25, 36, 49, 30])
     }
 
@@ -75,7 +75,8 @@ import Testing
     }
 
     @Test func aRetryContinuesFromTheCheckpoint() async throws {
-        let cluster = try await TestCluster(workflows: [Index.self], activities: [WorkflowInteractionTests.pages])
+        let cluster = try await TestCluster(
+            Application(workflows: [Index.self], activities: [WorkflowInteractionTests.pages]))
         #expect(try await cluster.client.start(Index()).result() == 7)
     }
 
@@ -92,7 +93,7 @@ import Testing
             return request.messages.dropFirst().map(\.content).joined(separator: ",")
         }
         let agent = Agent("desk", instructions: "Help.")
-        return (try await TestCluster(agents: [agent], model: model), events)
+        return (try await TestCluster(Application(agents: [agent]), model: model), events)
     }
 
     @Test func aSecondMessageIsRejectedOrInterrupts() async throws {
@@ -123,7 +124,7 @@ import Testing
             try await Task.sleep(for: .seconds(600))
             return ""
         }
-        let cluster = try await TestCluster(agents: [queued, back], model: model)
+        let cluster = try await TestCluster(Application(agents: [queued, back]), model: model)
         let chat = try await cluster.client.conversation("chat", with: "front")
         async let first: String? = try? chat.send("forbidden")
         _ = await events.first { _ in true }
@@ -133,7 +134,7 @@ import Testing
         second.cancel()
         _ = await second.result
         let front = Agent("front", instructions: "Route.", tools: [.handoff(to: "back", description: "Helps.")])
-        try await cluster.restart(agents: [front, back])
+        try await cluster.restart(with: Application(agents: [front, back]))
         let answer = try await chat.send("hello")
         #expect(answer.contains("hello") && !answer.contains("forbidden"))
     }
@@ -153,7 +154,7 @@ import Testing
     }
 
     @Test func routesDecodeAndFilterRecords() async throws {
-        let cluster = try await TestCluster(workflows: [Forward.self])
+        let cluster = try await TestCluster(Application(workflows: [Forward.self]))
         let route = TopicRoute.startWorkflow(from: Forward.topic) {
             $0.value.number > 0 ? Forward(ticket: $0.value) : nil
         }

@@ -15,7 +15,7 @@ import Testing
     }
 
     private func shop(_ count: Int) async throws -> (TestCluster, [WorkflowHandle<Order>]) {
-        let cluster = try await TestCluster(workflows: [Order.self])
+        let cluster = try await TestCluster(Application(workflows: [Order.self]))
         var orders: [WorkflowHandle<Order>] = []
         for number in 0..<count {
             orders.append(try await cluster.client.start(Order(item: "tea \(number)"), id: "order-\(number)"))
@@ -61,7 +61,7 @@ import Testing
 
     /// There are far more workflows than fit on a page, and many of them have the same start time.
     @Test(arguments: [1, 7]) func paginationReturnsEveryWorkflowOnce(limit: Int) async throws {
-        let cluster = try await TestCluster(workflows: [Order.self])
+        let cluster = try await TestCluster(Application(workflows: [Order.self]))
         for number in 0..<200 {
             _ = try await cluster.client.start(Order(item: "tea"), id: "order-\(number)")
             if number % 10 == 0 { try await cluster.advance(by: .seconds(1)) }
@@ -88,7 +88,7 @@ import Testing
     }
 
     @Test func streamsStatusChanges() async throws {
-        let cluster = try await TestCluster(workflows: [Climb.self])
+        let cluster = try await TestCluster(Application(workflows: [Climb.self]))
         let climb = try await cluster.client.start(Climb())
         var seen: [String] = []
         for try await now in climb.changes { seen.append("\(now.status) \(now.customStatus ?? "")") }

@@ -60,7 +60,7 @@ import Testing
 
     /// Without this detail, the error would not point to the changed type.
     @Test func reportsPayloadThatNoLongerDecodes() async throws {
-        let cluster = try await TestCluster(workflows: [Bill<Payment>.self])
+        let cluster = try await TestCluster(Application(workflows: [Bill<Payment>.self]))
         let bill = try await cluster.client.start(Bill<Payment>())
         try await bill.signal("paid", Payment(cents: 990))
         try await cluster.advance(by: .zero)
@@ -84,7 +84,8 @@ import Testing
     }
 
     @Test func longReplayIsNotReportedAsBlocked() async throws {
-        let cluster = try await TestCluster(workflows: [ManySteps.self], agents: [Agent("writer") { _ in "" }])
+        let cluster = try await TestCluster(
+            Application(workflows: [ManySteps.self], agents: [Agent("writer") { _ in "" }]))
         try await cluster.client.start(ManySteps(), id: "many")
         try await cluster.advance(by: .seconds(1))
         let report = try await WorkflowReplayer(cluster.client, WorkflowCatalog.builtIn + [ManySteps.self])
@@ -95,7 +96,7 @@ import Testing
 
     @Test func findsWorkflowsThatWouldBeSuspended() async throws {
         let cluster = try await TestCluster(
-            workflows: [Review.self], agents: [Agent("writer") { "about \($0.input)" }])
+            Application(workflows: [Review.self], agents: [Agent("writer") { "about \($0.input)" }]))
         for number in 1...3 { try await cluster.client.start(Review(topic: "\(number)"), id: "review-\(number)") }
         try await cluster.advance(by: .seconds(1))
         try await cluster.client.workflow(Review.self, id: "review-3").cancel()

@@ -1,5 +1,6 @@
 import OrchestraCore
 import OrchestraTestSupport
+import OrchestraWorkflows
 import Testing
 
 @testable import OrchestraAgents
@@ -42,7 +43,7 @@ struct TextStatisticsTests {
         let context = AgentContext(
             taskID: "w/0", workflowID: "w", input: "Ants are strong. Ants are many. We like ants.", kernel: kernel,
             deadline: .now + .seconds(60))
-        let output = try await Agent.summarizer.run(context)
+        let output = try await Agent.summarizer.taskHandlers[0].run(.agent, context: context).text
         #expect(output == "Ants are strong.\n\n45 characters, 9 words, 3 sentences, 1 line, 3 s to read")
         #expect(
             context.report.functions.map { "\($0.plugin).\($0.function)" } == ["Text.Summarize", "Statistics.Describe"])

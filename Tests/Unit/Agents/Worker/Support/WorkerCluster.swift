@@ -95,7 +95,8 @@ final class WorkerCluster: Sendable {
     func withWorker(
         _ configuration: AgentWorkerConfiguration, agents: [Agent], body: (AgentWorker) async throws -> Void
     ) async throws {
-        let worker = try AgentWorker(configuration, agents: agents, codec: codec, logger: logger)
+        let worker = try AgentWorker(
+            configuration, handlers: agents.flatMap(\.taskHandlers), codec: codec, logger: logger)
         let group = ServiceGroup(
             configuration: .init(services: [.init(service: worker)], gracefulShutdownSignals: [], logger: logger))
         let running = Task { try await group.run() }

@@ -1,7 +1,9 @@
 import ArgumentParser
 import Foundation
 import Orchestra
+import OrchestraAgents
 import OrchestraCore
+import OrchestraNode
 import OrchestraSilo
 import Testing
 
@@ -123,7 +125,7 @@ import Testing
         func kind(_ line: String) throws -> GrainCallRequest.Kind {
             let command = try parse(line)
             let call = try #require(command as? CallCommand)
-            return try call.kind(of: GrainID(parsing: call.grain).type)
+            return try call.kind(of: GrainID(parsing: call.grain).type, in: Application().assembledForNodes())
         }
         #expect(try kind("call workflow/1 GetStatus") == .query)
         #expect(try kind("call workflow/1 Cancel") == .command)

@@ -1,5 +1,6 @@
 import Orchestra
 import OrchestraCore
+import OrchestraNode
 import OrchestraSilo
 import Testing
 
@@ -20,12 +21,15 @@ import Testing
     }
 
     @Test func suggestsApplicationWorkflowFirst() throws {
-        let lines = StartupBanner(Orchestra(workflows: [Article.self])).lines(directory: "", gateway: "http://g:1")
+        let lines = try StartupBanner(Application(workflows: [Article.self]).assembledForNodes()).lines(
+            directory: "", gateway: "http://g:1")
         let input = #"{"topic":"…","length":1,"tone":"calm","sources":[{"url":"…"}]}"#
         #expect(lines.contains { $0.hasSuffix("run --workflow Article --input '\(input)'") }, "\(lines)")
         // The suggested input must be decodable.
         _ = try MessageCoding.decode(Article.self, from: Bytes(input.utf8))
-        #expect(StartupBanner(Orchestra()).lines(directory: "", gateway: "http://g:1").contains("Summarize a text:"))
+        #expect(
+            try StartupBanner(Application().assembledForNodes()).lines(directory: "", gateway: "http://g:1").contains(
+                "Summarize a text:"))
     }
 
     @Test func indentedJSONHasOneLinePerMember() throws {

@@ -1,5 +1,6 @@
 import Orchestra
 import OrchestraAgents
+import OrchestraAssembly
 import OrchestraCore
 import OrchestraSilo
 import OrchestraTransport
@@ -49,9 +50,9 @@ import Testing
 
     @Test func plansWorkersForEveryPool() throws {
         let painter = Agent("painter", description: "Paints.", pool: "gpu") { _ in "" }
-        let application = Orchestra(agents: [painter])
+        let application = try Application(agents: [painter]).assembledForNodes()
         #expect(
-            application.agents.routes.mapValues(\.pool) == [
+            application.routes.mapValues(\.pool) == [
                 "summarizer": .default, "orchestra.webhook": .default, "painter": "gpu",
                 "orchestra.batch": .default, "orchestra.evaluation.select": .default,
                 "orchestra.evaluation.judge": .default, "orchestra.knowledge": .default,
@@ -63,8 +64,8 @@ import Testing
                 configuration: configuration, agents: 2, pools: application.pools, freePorts: true))
         #expect(plan.stages[2].map(\.name) == ["agent-1", "agent-2", "agent-gpu-1", "agent-gpu-2"])
         #expect(plan.stages[2].map { argument("--pool", of: $0) } == ["default", "default", "gpu", "gpu"])
-        #expect(try application.agents(of: "gpu").map(\.name) == ["painter"])
-        let error = #expect(throws: OrchestraError.self) { try application.agents(of: "python") }
+        #expect(try application.taskHandlers(of: "gpu").map(\.name) == ["painter"])
+        let error = #expect(throws: OrchestraError.self) { try application.taskHandlers(of: "python") }
         #expect(error?.nextStep == "Set agent.pool to one of: default, gpu.")
     }
 

@@ -28,8 +28,8 @@ import Testing
 
     @Test(.timeLimit(.minutes(5))) func runsCompleteClusterInOneProcess() async throws {
         let directory = try TemporaryDirectory()
-        let application = Orchestra()
-        let broker = try Node.broker(of: Orchestra(), context(role: "broker", directory: directory))
+        let application = try Application().assembledForNodes()
+        let broker = try Node.broker(of: application, context(role: "broker", directory: directory))
         try await whileRunning([broker]) {
             let logs = try await broker.ready()
             var settings = [
@@ -81,7 +81,7 @@ import Testing
     /// Embeds a cluster as an application would, and also connects to it with a separate client.
     @Test(.timeLimit(.minutes(5))) func standaloneClusterRunsAsService() async throws {
         let directory = try TemporaryDirectory()
-        let application = Orchestra(grains: [Note.self], model: Parrot())
+        let application = Application(grains: [Note.self], model: Parrot())
         let node = try application.standalone([
             "data.dir": directory.path, "gateway.listen": "127.0.0.1:0", "silo.partitions": "2",
         ])

@@ -45,9 +45,9 @@ import Testing
         var limits = GrainLimits()
         limits.maximumSiloStateBytes = 4 << 20
         return try await TestCluster(
-            grains: [Store.self], workflows: [Waiting.self, Growing.self, Confirming.self],
-            agents: [Agent("writer") { [large] _ in large }],
-            limits: limits)
+            Application(
+                grains: [Store.self], workflows: [Waiting.self, Growing.self, Confirming.self],
+                agents: [Agent("writer") { [large] _ in large }]), limits: limits)
     }
 
     /// Returns how many of 30 concurrent additions were accepted.
@@ -94,7 +94,7 @@ import Testing
     @Test func usageSurvivesARestart() async throws {
         let cluster = try await makeCluster()
         _ = await fill(try cluster.user("ada"))
-        try await cluster.restart(grains: [Store.self])
+        try await cluster.restart(with: Application(grains: [Store.self]))
         #expect(await fill(try cluster.user("ada")) == 0)
     }
 

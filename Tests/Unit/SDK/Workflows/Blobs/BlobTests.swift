@@ -37,7 +37,7 @@ import Testing
     }
 
     private func relayCluster() async throws -> TestCluster {
-        try await TestCluster(workflows: [Relay.self], activities: [Self.echo])
+        try await TestCluster(Application(workflows: [Relay.self], activities: [Self.echo]))
     }
 
     /// The last value imitates a reference, and the one before it is small but grows when it is escaped.
@@ -46,7 +46,7 @@ import Testing
         let cluster = try await relayCluster()
         let run = try await cluster.client.start(Relay(text: text))
         try await run.signal("go", text)
-        try await cluster.restart(workflows: [Relay.self], activities: [Self.echo])
+        try await cluster.restart(with: Application(workflows: [Relay.self], activities: [Self.echo]))
         let isSame = try await run.result() == text
         #expect(isSame && cluster.blobCount > 0)
     }
@@ -77,7 +77,7 @@ import Testing
     }
 
     @Test func neverRunsABlobInPlaceOfACheckedSchedule() async throws {
-        let cluster = try await TestCluster(workflows: [Relay.self, Secret.self])
+        let cluster = try await TestCluster(Application(workflows: [Relay.self, Secret.self]))
         func upload(_ text: String) async throws -> String {
             try #require(try await cluster.client.upload(Attachment(data: text.utf8, mediaType: "text/plain")).blobID)
         }
@@ -111,7 +111,7 @@ import Testing
     }
 
     @Test func releasesBlobsWhenAWorkflowContinuesAsNew() async throws {
-        let cluster = try await TestCluster(workflows: [Watch.self], activities: [Self.echo])
+        let cluster = try await TestCluster(Application(workflows: [Watch.self], activities: [Self.echo]))
         try await cluster.client.start(Watch())
         try await cluster.advance(by: .hours(5 * 24 + 12))
         #expect(cluster.blobCount == 1)
@@ -151,7 +151,7 @@ import Testing
 
     struct Draw: Tool {
         static let description = "Draws the first attachment."
-        var effect: Effect? { .once("draw", "it") }
+        func policy() -> ToolPolicy { .once("draw", subject: "it") }
 
         func run(_ context: ToolContext) async throws -> MessageContent {
             let bytes = try await context.cluster.download(context.attachments()[0])
@@ -166,7 +166,7 @@ import Testing
             return request.messages.last?.role == .tool ? .assistant("Done.") : .calling("draw", "{}")
         })
         let cluster = try await TestCluster(
-            agents: [Agent("desk", instructions: "Draw.", tools: [.tool(Draw.self)])], model: model)
+            Application(agents: [Agent("desk", instructions: "Draw.", tools: [.tool(Draw.self)])]), model: model)
         let files = [
             Attachment(data: [1, 2, 3], mediaType: "application/zip"),
             Attachment(data: "Notes".utf8, mediaType: "text/plain"),
@@ -185,7 +185,8 @@ import Testing
 
     @Test func holdsAConversationWithLargeMessages() async throws {
         let model = ScriptedModel { $0.messages[1].content }
-        let chat = try await TestCluster(agents: [Agent("desk", instructions: "Repeat.")], model: model).client
+        let chat = try await TestCluster(Application(agents: [Agent("desk", instructions: "Repeat.")]), model: model)
+            .client
             .conversation("chat", with: "desk")
         #expect(try await chat.send(Self.large).count == Self.large.count)
         #expect(try await chat.messages().map(\.content.count) == [Self.large.count, Self.large.count])

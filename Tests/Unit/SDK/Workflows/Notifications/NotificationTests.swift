@@ -26,7 +26,7 @@ import Testing
         static let description = "Notifies."
         var mode: String
 
-        var effect: Effect? { mode.hasPrefix("once") ? .once("ping", mode) : nil }
+        func policy() -> ToolPolicy { mode.hasPrefix("once") ? .once("ping", subject: mode) : .readOnly }
 
         func run(_ context: ToolContext) async throws -> String {
             try context.notify("ping.sent", title: mode)
@@ -41,12 +41,12 @@ import Testing
     }
 
     @Test func workflowNotifiesOnceDespiteFailedCommitsAndRestarts() async throws {
-        let cluster = try await TestCluster(workflows: [Ship.self])
+        let cluster = try await TestCluster(Application(workflows: [Ship.self]))
         let session = try cluster.session()
         try await session.subscribe(to: ["*"], id: "all")
         cluster.failCommits(2)
         try await cluster.client.start(Ship())
-        try await cluster.restart(workflows: [Ship.self])
+        try await cluster.restart(with: Application(workflows: [Ship.self]))
         try await cluster.advance(by: .minutes(2))
         let received = try await inbox(session, cluster)
         #expect(received.map(\.topic) == ["order.shipped", "workflow.completed"])
@@ -54,7 +54,7 @@ import Testing
     }
 
     @Test func approvalIsRequestedEscalatedAndDecidedAtItsTimeout() async throws {
-        let cluster = try await TestCluster(workflows: [Ask.self])
+        let cluster = try await TestCluster(Application(workflows: [Ask.self]))
         let ada = Caller(tenant: "acme", user: "ada")
         let bob = Caller(tenant: "acme", user: "bob")
         for user in [ada, bob] { try await cluster.session(of: user).subscribe(to: ["approval.*"], id: "approvals") }
@@ -68,7 +68,7 @@ import Testing
     }
 
     @Test func approversLearnThatACancelledWorkflowHasWithdrawnItsRequest() async throws {
-        let cluster = try await TestCluster(workflows: [Ask.self])
+        let cluster = try await TestCluster(Application(workflows: [Ask.self]))
         let lead = try cluster.session(of: Caller(user: "lea", groups: ["lead"]))
         try await lead.subscribe(to: ["approval.*"], id: "approvals")
         try await cluster.client.start(Ask()).cancel()
@@ -76,11 +76,11 @@ import Testing
     }
 
     @Test func suspensionIsReportedOnceHoweverOftenItIsRetried() async throws {
-        let cluster = try await TestCluster(workflows: [Ship.self])
+        let cluster = try await TestCluster(Application(workflows: [Ship.self]))
         let session = try cluster.session()
         try await session.subscribe(to: ["workflow.suspended"], id: "suspended")
         let workflow = try await cluster.client.start(Ship())
-        try await cluster.restart()
+        try await cluster.restart(with: Application())
         try await cluster.advance(by: .minutes(10))
         #expect(try await workflow.status().status == .suspended)
         #expect(try await inbox(session, cluster).count == 1)
@@ -92,7 +92,7 @@ import Testing
             return .calling("ping", #"{"mode":"\#(last.content)"}"#)
         })
         let agent = Agent("desk", instructions: "Help.", tools: [.tool(Ping.self)])
-        let cluster = try await TestCluster(agents: [agent], model: model)
+        let cluster = try await TestCluster(Application(agents: [agent]), model: model)
         let session = try cluster.session()
         try await session.subscribe(to: ["ping.*"], id: "pings")
         let chat = try await cluster.client.conversation("chat", with: "desk")
@@ -104,14 +104,17 @@ import Testing
     @Test func unansweredMessageIsNotRepeatedAfterItsRequestIDExpires() async throws {
         struct Slow: Tool {
             static let description = "Needs an approval."
-            var approval: ToolApproval? { .required(approvers: "lead", timeout: .days(3)) }
+            func policy() -> ToolPolicy {
+                .oncePerCall
+                    .requiringApproval(from: "lead", timeout: .days(3))
+            }
             func run(_ context: ToolContext) async throws -> String { "done" }
         }
         let model = ScriptedModel(answering: {
             $0.messages.last?.role == .user ? .calling("slow", "{}") : .assistant("No.")
         })
         let cluster = try await TestCluster(
-            agents: [Agent("desk", instructions: "Help.", tools: [.tool(Slow.self)])], model: model)
+            Application(agents: [Agent("desk", instructions: "Help.", tools: [.tool(Slow.self)])]), model: model)
         let chat = try await cluster.client.conversation("chat", with: "desk")
         for _ in 0..<2 {
             try await chat.post("Go.", messageID: "first")

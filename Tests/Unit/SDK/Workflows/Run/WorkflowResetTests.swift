@@ -37,7 +37,7 @@ import Testing
 
     @Test func resetsFailedWorkflowToStep() async throws {
         let studio = Studio()
-        let cluster = try await TestCluster(workflows: [Story.self], agents: studio.agents)
+        let cluster = try await TestCluster(Application(workflows: [Story.self], agents: studio.agents))
         let story = try await cluster.client.start(Story(hero: "Ada"), id: "s")
         #expect(try await story.result() == "<<a plot for Ada>1>2 with a picture of Ada")
         studio.fails.store(true, ordering: .relaxed)
@@ -66,7 +66,7 @@ import Testing
             if isBroke.load(ordering: .relaxed) { throw OrchestraError(.invalidArgument, "no money") }
             return "a receipt for \(context.input)"
         }
-        let cluster = try await TestCluster(workflows: [Delivery.self], agents: [cashier])
+        let cluster = try await TestCluster(Application(workflows: [Delivery.self], agents: [cashier]))
         let delivery = try await cluster.client.start(Delivery())
         try await delivery.signal("paid", "7")
         try await delivery.signal("address", "Rome")
@@ -81,7 +81,7 @@ import Testing
 
     @Test func forkRerunsOnlyLaterOrChangedSteps() async throws {
         let studio = Studio()
-        let cluster = try await TestCluster(workflows: [Story.self], agents: studio.agents)
+        let cluster = try await TestCluster(Application(workflows: [Story.self], agents: studio.agents))
         let story = try await cluster.client.start(Story(hero: "Ada"))
         let first = try await story.result()
         let fork = try await story.fork(from: "cover", with: Story(hero: "Eve"), id: "eve")
@@ -93,7 +93,7 @@ import Testing
 
     @Test func forkRejectsIDThatIsInUse() async throws {
         let studio = Studio()
-        let cluster = try await TestCluster(workflows: [Story.self], agents: studio.agents)
+        let cluster = try await TestCluster(Application(workflows: [Story.self], agents: studio.agents))
         let story = try await cluster.client.start(Story(hero: "Ada"), id: "ada")
         _ = try await story.result()
         for _ in 0..<2 { _ = try await story.fork(from: "text", id: "again") }
@@ -114,7 +114,7 @@ import Testing
     }
 
     @Test func continueAsNewCarriesOverUnreadSignals() async throws {
-        let cluster = try await TestCluster(workflows: [Countdown.self])
+        let cluster = try await TestCluster(Application(workflows: [Countdown.self]))
         let countdown = try await cluster.client.start(Countdown(number: 3), id: "c")
         for word in ["three", "two", "one", "go"] { try await countdown.signal("word", word) }
         #expect(try await countdown.result() == "go")
@@ -134,10 +134,10 @@ import Testing
     }
 
     @Test func continueAsNewReseedsRandomNumbers() async throws {
-        let cluster = try await TestCluster(workflows: [Lottery.self])
+        let cluster = try await TestCluster(Application(workflows: [Lottery.self]))
         let lottery = try await cluster.client.start(Lottery())
         try await cluster.advance(by: .days(2))
-        try await cluster.restart(workflows: [Lottery.self])
+        try await cluster.restart(with: Application(workflows: [Lottery.self]))
         try await cluster.advance(by: .days(4))
         #expect(try await lottery.result() == 5)
     }
@@ -156,7 +156,7 @@ import Testing
 
     /// The unread signals are too large to copy, so the workflow keeps its history when it continues as new.
     @Test func continueAsNewWithLargeUnreadSignalsReseedsRandomNumbers() async throws {
-        let cluster = try await TestCluster(workflows: [Raffle.self])
+        let cluster = try await TestCluster(Application(workflows: [Raffle.self]))
         let raffle = try await cluster.client.start(Raffle())
         for _ in 0..<2 { try await raffle.signal("tickets", String(repeating: "x", count: 700_000)) }
         try await raffle.signal("begin", "")
@@ -180,7 +180,7 @@ import Testing
 
     /// The steps that a reset keeps were requested with these random numbers, so replay must produce the same ones.
     @Test func resetReproducesRandomNumbers() async throws {
-        let cluster = try await TestCluster(workflows: [Draw.self])
+        let cluster = try await TestCluster(Application(workflows: [Draw.self]))
         let draw = try await cluster.client.start(Draw(isOpen: false))
         // These signals are too large to copy, so the workflow keeps its history when it continues as new.
         for _ in 0..<2 { try await draw.signal("tickets", String(repeating: "x", count: 700_000)) }
@@ -210,10 +210,10 @@ import Testing
     }
 
     @Test func continueAsNewUsesLatestVersionThatAcceptsInput() async throws {
-        let cluster = try await TestCluster(workflows: [Tally.self])
+        let cluster = try await TestCluster(Application(workflows: [Tally.self]))
         let tally = try await cluster.client.start(Tally(count: 1))
         try await cluster.advance(by: .zero)
-        try await cluster.restart(workflows: [TallyWithUnit.self, Tally.self])
+        try await cluster.restart(with: Application(workflows: [TallyWithUnit.self, Tally.self]))
         try await tally.signal("word", "more")
         try await tally.signal("word", "enough")
         #expect(try await tally.result() == "2")
@@ -232,7 +232,7 @@ import Testing
 
     /// A child's ID is derived from its parent's ID, and an unrelated workflow may already use that ID.
     @Test func unrelatedWorkflowIsNotAdoptedAsChild() async throws {
-        let cluster = try await TestCluster(workflows: [Boss.self, Countdown.self, Report.self])
+        let cluster = try await TestCluster(Application(workflows: [Boss.self, Countdown.self, Report.self]))
         let stranger = try await cluster.client.start(Countdown(number: 0), id: "boss.0")
         #expect(try await cluster.client.start(Boss(), id: "boss").result().contains("belongs to another workflow"))
         #expect(try await stranger.status().status == .running)
@@ -257,7 +257,7 @@ import Testing
     }
 
     @Test func workflowSendsSignalAndStartsChildWithExplicitID() async throws {
-        let cluster = try await TestCluster(workflows: [Cashier.self, Payment.self, Report.self])
+        let cluster = try await TestCluster(Application(workflows: [Cashier.self, Payment.self, Report.self]))
         let payment = try await cluster.client.start(Payment(), id: "desk")
         #expect(try await cluster.client.start(Cashier()).result() == "bill-7")
         #expect(try await payment.result() == 7)
@@ -271,7 +271,7 @@ import Testing
                 try await context.executeChildWorkflow(Payment(), step: "payment")
             }
         }
-        let cluster = try await TestCluster(workflows: [Office.self, Payment.self])
+        let cluster = try await TestCluster(Application(workflows: [Office.self, Payment.self]))
         let office = try await cluster.client.start(Office(), id: "office")
         try await cluster.advance(by: .zero)
         let grain = try cluster.client.grain(WorkflowGrain.self, key: "office")
@@ -283,7 +283,7 @@ import Testing
 
     /// A workflow that reuses an ID may encounter children of the previous run, which had the same steps.
     @Test func childOfPreviousRunIsNotAdopted() async throws {
-        let cluster = try await TestCluster(workflows: [Boss.self, Countdown.self, Report.self])
+        let cluster = try await TestCluster(Application(workflows: [Boss.self, Countdown.self, Report.self]))
         let event = WorkflowStartEvent(
             workflowId: "boss.0", workflow: Countdown.name, input: #"{"number": 0}"#, acceptedAt: cluster.now,
             inputIsJSON: true, parent: "boss/0")
@@ -306,7 +306,7 @@ import Testing
 
     /// The workflow is cancelled even if it catches the cancellation error and continues as new.
     @Test func workflowThatContinuesAsNewCanBeCancelled() async throws {
-        let cluster = try await TestCluster(workflows: [Watch.self])
+        let cluster = try await TestCluster(Application(workflows: [Watch.self]))
         let watch = try await cluster.client.start(Watch(rounds: 0))
         try await cluster.advance(by: .days(5))
         #expect(try await watch.status().status == .running)
@@ -342,7 +342,7 @@ import Testing
     @Test func resetRerunsConcurrentStepsThatFailedTogether() async throws {
         let studio = Studio()
         studio.fails.store(true, ordering: .relaxed)
-        let cluster = try await TestCluster(workflows: [Crew.self], agents: studio.agents)
+        let cluster = try await TestCluster(Application(workflows: [Crew.self], agents: studio.agents))
         let crew = try await cluster.client.start(Crew())
         let error = await #expect(throws: OrchestraError.self) { _ = try await crew.result() }
         #expect(error?.message.contains("writer's block") == true, "\(error as Any)")
@@ -357,7 +357,7 @@ import Testing
     }
 
     @Test func aScheduleStartsWorkflows() async throws {
-        let cluster = try await TestCluster(workflows: [Report.self])
+        let cluster = try await TestCluster(Application(workflows: [Report.self]))
         let daily = try Schedule(Report(kind: "daily"), cron: "30 6 * * *", timeZone: "Europe/Berlin")
         let schedule = try await cluster.client.start(daily, id: "reports")
         try await cluster.advance(by: .days(3))
@@ -365,11 +365,11 @@ import Testing
             try await cluster.client.workflows(matching: WorkflowFilter(name: "Report", statuses: [.completed]))
                 .workflows.count == 3)
         // The scheduled workflows stay suspended until a silo registers their type.
-        try await cluster.restart()
+        try await cluster.restart(with: Application())
         try await cluster.advance(by: .days(2))
         let reports = try await cluster.client.workflows(matching: WorkflowFilter(name: "Report"))
         #expect(reports.workflows.map(\.status) == [.suspended, .suspended, .completed, .completed, .completed])
-        try await cluster.restart(workflows: [Report.self])
+        try await cluster.restart(with: Application(workflows: [Report.self]))
         try await cluster.advance(by: .minutes(2))
         #expect(
             try await cluster.client.workflows(matching: WorkflowFilter(name: "Report", statuses: [.completed]))

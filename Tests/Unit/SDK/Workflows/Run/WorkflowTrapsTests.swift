@@ -25,7 +25,7 @@ import Testing
 
     /// These workflows catch every error. They are still suspended, and they do not keep a CPU core busy.
     @Test func suspendsWorkflowsThatCatchEveryError() async throws {
-        let cluster = try await TestCluster(workflows: [Stubborn.self, Poller.self])
+        let cluster = try await TestCluster(Application(workflows: [Stubborn.self, Poller.self]))
         let stubborn = await #expect(throws: OrchestraError.self) {
             _ = try await cluster.client.start(Stubborn()).result()
         }
@@ -57,7 +57,7 @@ import Testing
     }
 
     @Test func cancelledStepDoesNotConsumeSignal() async throws {
-        let cluster = try await TestCluster(workflows: [Race.self])
+        let cluster = try await TestCluster(Application(workflows: [Race.self]))
         let race = try await cluster.client.start(Race())
         try await cluster.advance(by: .minutes(2))
         try await race.signal("message", "hello")
@@ -75,17 +75,17 @@ import Testing
     /// The runtime must replay the earlier history events before it knows whether the workflow still waits for the
     /// signal.
     @Test func buffersSignalUntilReplayCatchesUp() async throws {
-        let cluster = try await TestCluster(workflows: [Race.self, Errand.self])
+        let cluster = try await TestCluster(Application(workflows: [Race.self, Errand.self]))
         let race = try await cluster.client.start(Race(), id: "race")
         let errand = try await cluster.client.start(Errand(), id: "errand")
         try await cluster.advance(by: .zero)
-        try await cluster.restart()
+        try await cluster.restart(with: Application())
         try await cluster.advance(by: .minutes(2))
         #expect(try await race.status().status == .suspended)
         #expect(try await errand.status().status == .suspended)
         try await race.signal("message", "hello")
         try await errand.signal("message", "hello")
-        try await cluster.restart(workflows: [Race.self, Errand.self])
+        try await cluster.restart(with: Application(workflows: [Race.self, Errand.self]))
         try await cluster.advance(by: .minutes(2))
         #expect(try await race.result() == "nothing, then hello")
         #expect(try await errand.result() == "hello")
@@ -102,7 +102,7 @@ import Testing
     }
 
     @Test func timedOutChildIsCancelled() async throws {
-        let cluster = try await TestCluster(workflows: [Impatient.self, Race.self])
+        let cluster = try await TestCluster(Application(workflows: [Impatient.self, Race.self]))
         #expect(try await cluster.client.start(Impatient(), id: "p").result() == "without it")
         try await cluster.advance(by: .zero)
         #expect(try await cluster.client.workflow(Race.self, id: "p.0").status().status == .cancelled)
@@ -117,7 +117,7 @@ import Testing
     }
 
     @Test func cancelsChildrenWhenParentFails() async throws {
-        let cluster = try await TestCluster(workflows: [Parent.self, Race.self])
+        let cluster = try await TestCluster(Application(workflows: [Parent.self, Race.self]))
         let parent = try await cluster.client.start(Parent(), id: "p")
         await #expect(throws: OrchestraError.self) { _ = try await parent.result() }
         try await cluster.advance(by: .zero)
@@ -148,7 +148,8 @@ import Testing
 
     /// The nine reviews exceed both the output limit of a turn and the size of a journal page.
     @Test func handlesNineConcurrentMegabytePayloads() async throws {
-        let cluster = try await TestCluster(workflows: [Reviews.self], agents: [Agent("reader") { $0.input }])
+        let cluster = try await TestCluster(
+            Application(workflows: [Reviews.self], agents: [Agent("reader") { $0.input }]))
         let text = String(repeating: "x", count: 1_000_000)
         let reviews = try await cluster.client.start(Reviews(text: text))
         try await reviews.submitApproval("print", Approval(isApproved: true, decidedBy: "ada"))
@@ -174,35 +175,35 @@ import Testing
     private static let agents = [Agent("agency") { $0.input }]
 
     @Test func suspendedWorkflowCompensatesWhenCancelled() async throws {
-        let cluster = try await TestCluster(workflows: [Trip.self], agents: Self.agents)
+        let cluster = try await TestCluster(Application(workflows: [Trip.self], agents: Self.agents))
         let trips = try await [cluster.client.start(Trip(), id: "a"), cluster.client.start(Trip(), id: "b")]
         try await cluster.advance(by: .zero)
-        try await cluster.restart(agents: Self.agents)
+        try await cluster.restart(with: Application(agents: Self.agents))
         try await trips[0].signal("place", "Rome")
         try await trips[1].signal("place", "Rome")
         #expect(try await trips[0].status().status == .suspended)
         try await trips[0].cancel("rain")
-        try await cluster.restart(workflows: [Trip.self], agents: Self.agents)
+        try await cluster.restart(with: Application(workflows: [Trip.self], agents: Self.agents))
         try await cluster.advance(by: .seconds(30))
         let error = await #expect(throws: OrchestraError.self) { _ = try await trips[0].result() }
         #expect(error?.message.contains("rain") == true, "\(error as Any)")
         #expect(try cluster.events(of: .agentTasks).map(\.input) == ["cancel"])
         // The workflow is cancelled even if its version is never deployed again.
-        try await cluster.restart(agents: Self.agents)
+        try await cluster.restart(with: Application(agents: Self.agents))
         try await trips[1].cancel()
         try await cluster.advance(by: .minutes(2))
         #expect(try await trips[1].status().status == .cancelled)
     }
 
     @Test func sleepUntilKeepsDeadlineAfterSuspension() async throws {
-        let cluster = try await TestCluster(workflows: [Trip.self], agents: Self.agents)
+        let cluster = try await TestCluster(Application(workflows: [Trip.self], agents: Self.agents))
         let trip = try await cluster.client.start(Trip())
         try await cluster.advance(by: .zero)
         let start = cluster.now
-        try await cluster.restart(agents: Self.agents)
+        try await cluster.restart(with: Application(agents: Self.agents))
         try await trip.signal("place", "Rome")
         try await cluster.advance(by: .days(2))
-        try await cluster.restart(workflows: [Trip.self], agents: Self.agents)
+        try await cluster.restart(with: Application(workflows: [Trip.self], agents: Self.agents))
         try await trip.resume()
         #expect(try await trip.result() == "Rome")
         #expect(cluster.now.duration(since: start) < .days(3) + .minutes(1))
@@ -220,7 +221,7 @@ import Testing
 
     /// The error must explain the fix, because the application may not define any grains yet.
     @Test func undeclaredStreamErrorExplainsFix() async throws {
-        let cluster = try await TestCluster(workflows: [Herald.self])
+        let cluster = try await TestCluster(Application(workflows: [Herald.self]))
         let error = await #expect(throws: OrchestraError.self) {
             _ = try await cluster.client.start(Herald()).result()
         }
@@ -238,7 +239,7 @@ import Testing
 
     /// A test cluster replays workflows constantly, but it must not replay one whose code is still running.
     @Test func slowWorkflowCodeCompletes() async throws {
-        let cluster = try await TestCluster(workflows: [Ponder.self])
+        let cluster = try await TestCluster(Application(workflows: [Ponder.self]))
         #expect(try await !cluster.client.start(Ponder()).result().isEmpty)
     }
 }

@@ -32,7 +32,7 @@ import Testing
     }
 
     @Test func concurrencyIsLimitedPerKeyAndTenant() async throws {
-        let cluster = try await TestCluster(workflows: [Job.self])
+        let cluster = try await TestCluster(Application(workflows: [Job.self]))
         let origin = cluster.now
         let limits = FlowControl(key: "a", concurrency: 2)
         var jobs = try await start(5, limits: limits, client: cluster.client)
@@ -43,14 +43,14 @@ import Testing
         let queue = try #require(await cluster.client.flowControlQueue(of: "Job", key: "a"))
         #expect((queue.running, queue.waiting, queue.waitingCount) == (["j0", "j1"], ["j2", "j3", "j4"], 3))
         #expect(try await acme.flowControlQueues().queues.map(\.running) == [["~acme~j0"]])
-        try await cluster.restart(workflows: [Job.self])
+        try await cluster.restart(with: Application(workflows: [Job.self]))
         #expect(try await startTimes(jobs, since: origin) == [0, 0, 60, 60, 120, 0, 0])
         try await cluster.advance(by: .zero)
         #expect(try await cluster.client.flowControlQueues().queues.isEmpty)
     }
 
     @Test func everyEndReleasesThePermit() async throws {
-        let cluster = try await TestCluster(workflows: [Job.self])
+        let cluster = try await TestCluster(Application(workflows: [Job.self]))
         let origin = cluster.now
         let limits = FlowControl(concurrency: 1)
         let failing = try await cluster.client.start(Job(limits: limits, fails: true))
@@ -70,7 +70,7 @@ import Testing
     }
 
     @Test func rateLimitUsesASlidingWindow() async throws {
-        let cluster = try await TestCluster(workflows: [Job.self])
+        let cluster = try await TestCluster(Application(workflows: [Job.self]))
         let origin = cluster.now
         let limits = FlowControl(rate: .init(2, per: .seconds(10)))
         var jobs = try await start(1, limits: limits, client: cluster.client, prefix: "first")
@@ -80,7 +80,7 @@ import Testing
     }
 
     @Test func debounceRunsOnlyTheLastWorkflow() async throws {
-        let cluster = try await TestCluster(workflows: [Job.self])
+        let cluster = try await TestCluster(Application(workflows: [Job.self]))
         let origin = cluster.now
         let limits = FlowControl(debounce: .seconds(10))
         let replaced = try await start(2, limits: limits, client: cluster.client, prefix: "early")
@@ -93,7 +93,7 @@ import Testing
         FlowControl(concurrency: 0), FlowControl(rate: .init(1, per: .zero)), FlowControl(debounce: .zero),
     ])
     func invalidLimitsFailTheWorkflow(_ limits: FlowControl) async throws {
-        let cluster = try await TestCluster(workflows: [Job.self])
+        let cluster = try await TestCluster(Application(workflows: [Job.self]))
         let job = try await cluster.client.start(Job(limits: limits))
         #expect(try await job.status().errorCode == .invalidArgument)
     }
@@ -105,13 +105,13 @@ import Testing
     }
 
     @Test func aDeploymentCanAddAndRemoveFlowControl() async throws {
-        let cluster = try await TestCluster(workflows: [Job.self])
+        let cluster = try await TestCluster(Application(workflows: [Job.self]))
         let origin = cluster.now
         var jobs = [try await cluster.client.start(Job())]
-        try await cluster.restart(workflows: [LimitedJob.self])
+        try await cluster.restart(with: Application(workflows: [LimitedJob.self]))
         jobs += [try await cluster.client.start(Job()), try await cluster.client.start(Job())]
         try await cluster.advance(by: .seconds(61))
-        try await cluster.restart(workflows: [Job.self])
+        try await cluster.restart(with: Application(workflows: [Job.self]))
         #expect(try await startTimes(jobs, since: origin) == [0, 0, 60])
     }
 
@@ -130,7 +130,7 @@ import Testing
     }
 
     @Test func childrenInheritPriorityAndFairnessKey() async throws {
-        let cluster = try await TestCluster(workflows: [Family.self], activities: [FlowControlTests.echo])
+        let cluster = try await TestCluster(Application(workflows: [Family.self], activities: [FlowControlTests.echo]))
         _ = try await cluster.client.start(Family(depth: 0)).result()
         try await cluster.advance(by: .zero)
         let tasks = try cluster.events(of: .agentTasks).map { "\($0.priority) \($0.fairnessKey)" }
@@ -138,7 +138,7 @@ import Testing
     }
 
     @Test func callersCannotSetTheProgressOfASchedule() async throws {
-        let cluster = try await TestCluster(workflows: [Slow.self])
+        let cluster = try await TestCluster(Application(workflows: [Slow.self]))
         let json = #"{"workflow": "Slow", "cron": "* * * * *", "lastWorkflow": "secret"}"#
         let schedule = try MessageCoding.decode(Schedule.self, from: Bytes(json.utf8))
         let error = await #expect(throws: OrchestraError.self) { try await cluster.client.start(schedule) }
@@ -154,7 +154,7 @@ import Testing
 
     @Test(arguments: [(Schedule.Overlap.allow, 10, 3), (.skip, 4, 1), (.queue, 4, 1)])
     func overlapPolicy(_ overlap: Schedule.Overlap, started: Int, running: Int) async throws {
-        let cluster = try await TestCluster(workflows: [Slow.self])
+        let cluster = try await TestCluster(Application(workflows: [Slow.self]))
         try await cluster.advance(by: .milliseconds(61_000 - cluster.now.millisecondsSinceEpoch % 60_000))
         try await cluster.client.start(Schedule(Slow(), cron: "* * * * *", overlap: overlap))
         try await cluster.advance(by: .seconds(600))

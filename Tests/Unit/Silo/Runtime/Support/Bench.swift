@@ -60,7 +60,7 @@ final class PartitionBench: Sendable {
         var limits = GrainLimits()
         configure(&limits)
         partitioner = try Partitioner(partitionCount: partitionCount)
-        let hosted = try WorkflowCatalog(workflows, agents: agentPools.mapValues { TaskRoute(pool: $0) }, spans: spans)
+        let hosted = try WorkflowCatalog(workflows, routes: agentPools.mapValues { TaskRoute(pool: $0) }, spans: spans)
             .hosting(grains.filter { $0 != WorkflowGrain.self })
         let catalog = try GrainCatalog(
             hosted.filter { hosted in grains.contains { $0 == hosted.grain } }, codec: codec, limits: limits)

@@ -13,12 +13,6 @@ import Testing
 
 /// Tests workflow functions in a running partition.
 @Suite(.timeLimit(.minutes(5))) struct WorkflowRunTests {
-    @Test func hidesPrivateMemberOfOutputThatCannotBeParsed() {
-        let nested = String(repeating: "[", count: 300) + String(repeating: "]", count: 300)
-        let output = Payload(text: #"{"_private":"secret","value":\#(nested)}"#, isJSON: true)
-        #expect(!output.withoutPrivateMember.text.contains("secret"))
-    }
-
     /// The example from the workflow guide, without the archiving step.
     struct Article: Workflow {
         var topic: String

@@ -1,9 +1,11 @@
 import Foundation
 import Logging
+public import OrchestraAgents
+package import OrchestraAssembly
 import OrchestraCore
 import OrchestraTransport
 
-extension Orchestra {
+extension Application {
     /// Creates a silo, which owns a share of the cluster's partitions and runs their grains and workflows.
     ///
     /// - Parameter settings: Configuration values by key, such as `silo.partitions`. They override `ORCHESTRA_*`
@@ -11,7 +13,7 @@ extension Orchestra {
     /// - Returns: A node to run in a service group.
     /// - Throws: An error if the configuration or the application's definitions are invalid.
     public func silo(_ settings: [String: String] = [:]) throws -> Node {
-        try .silo(of: self, NodeContext(role: "silo", settings))
+        try .silo(of: assembledForNodes(), NodeContext(role: "silo", settings))
     }
 
     /// Creates a worker, which runs the agents and activities of the pool that `agent.pool` names.
@@ -21,7 +23,7 @@ extension Orchestra {
     /// - Returns: A node to run in a service group.
     /// - Throws: An error if the configuration or the application's definitions are invalid.
     public func worker(_ settings: [String: String] = [:]) throws -> Node {
-        try .worker(of: self, NodeContext(role: "agent", settings))
+        try .worker(of: assembledForNodes(), NodeContext(role: "agent", settings))
     }
 
     /// Creates a gateway, which serves the HTTP API on the address in `gateway.listen`.
@@ -31,10 +33,16 @@ extension Orchestra {
     /// - Returns: A node to run in a service group.
     /// - Throws: An error if the configuration or the application's definitions are invalid.
     public func gateway(_ settings: [String: String] = [:]) throws -> Node {
-        try .gateway(of: self, NodeContext(role: "gateway", settings))
+        try .gateway(of: assembledForNodes(), NodeContext(role: "gateway", settings))
     }
 
     /// Creates a complete cluster in this process, with one silo, one worker for each pool, and one gateway.
+    ///
+    /// ```swift
+    /// let node = try Shop.application.standalone()
+    /// let services: [any Service] = [node, MyWebServer(shop: node.client)]
+    /// try await ServiceGroup(services: services, gracefulShutdownSignals: [.sigterm], logger: logger).run()
+    /// ```
     ///
     /// The cluster also runs the local broker and schema registry, unless `kafka.bootstrap.servers` and `registry.url`
     /// name external ones. It stores its data in `data.dir`. Only the gateway listens on its configured address. The
@@ -45,6 +53,7 @@ extension Orchestra {
     /// - Returns: A single node that runs the whole cluster.
     /// - Throws: An error if the configuration or the application's definitions are invalid.
     public func standalone(_ settings: [String: String] = [:]) throws -> Node {
+        let application = try assembledForNodes()
         // Reserve the ports first, because the other nodes need these addresses before the servers start.
         let ports = try (0..<3).map { _ in try PortReservation.reserveFree(host: "127.0.0.1") }
         let kafka = "\(ports[0].address)"
@@ -65,15 +74,16 @@ extension Orchestra {
         if !hasRegistry { outer["registry.url"] = "http://\(registry)" }
         var nodes: [Node] = []
         if !hasKafka || !hasRegistry {
-            nodes.append(try .broker(of: self, context("broker"), runsKafka: !hasKafka, runsRegistry: !hasRegistry))
+            nodes.append(
+                try .broker(of: application, context("broker"), runsKafka: !hasKafka, runsRegistry: !hasRegistry))
         }
-        let main = try Node.silo(of: self, context("silo", outer))
+        let main = try Node.silo(of: application, context("silo", outer))
         nodes.append(main)
-        for pool in pools {
+        for pool in application.pools {
             let names = ["agent.pool": pool.name, "node.id": "agent-\(pool)"]
-            nodes.append(try .worker(of: self, context("agent", outer.merging(names) { $1 })))
+            nodes.append(try .worker(of: application, context("agent", outer.merging(names) { $1 })))
         }
-        nodes.append(try .gateway(of: self, context("gateway", outer)))
+        nodes.append(try .gateway(of: application, context("gateway", outer)))
         return Node(
             name: main.name, client: main.client, services: nodes,
             ready: { [nodes] in
@@ -84,7 +94,7 @@ extension Orchestra {
     }
 }
 
-extension Orchestra {
+extension AssembledApplication {
     /// Creates the local broker and registry of a data directory on free loopback ports, for a single command.
     package func temporaryBroker(in directory: DataDirectory, runsKafka: Bool, runsRegistry: Bool) throws -> Node {
         var settings = ["data.dir": directory.path]

@@ -1,0 +1,112 @@
+import OrchestraCore
+import OrchestraGrains
+import OrchestraModels
+import OrchestraWorkflows
+
+/// A message in a transcript. If it is too large for a record, it is in the blob store.
+struct StoredMessage: Codable, Sendable {
+    /// The message. If it is in the blob store and has not been loaded, this is a note that names the blob.
+    var message: ChatMessage
+    /// The reference to the message's JSON in the blob store.
+    var blob: String?
+
+    init(_ message: ChatMessage) { self.message = message }
+}
+
+extension ConversationEntry {
+    /// Returns the entry in the form in which it is written. A message that is too large moves to the blob store.
+    func offloaded(_ context: WorkflowContext) throws -> ConversationEntry {
+        guard let message = body?.message else { return self }
+        let stored = try context.offload(MessageCoding.text(message))
+        guard let blob = BlobReference(stored) else { return self }
+        let note = "(This message has \(blob.size) bytes, and is in \(blob.id).)"
+        var body = StoredMessage(ChatMessage(message.role, note, name: message.name, toolCallID: message.toolCallID))
+        body.blob = stored
+        return replacingBody(with: body)
+    }
+}
+
+/// Writes the entries of one turn.
+struct TranscriptWriter {
+    /// Whether the conversation may have earlier turns.
+    private let hasEarlierTurns: Bool
+    /// The number of entries in the conversation.
+    private(set) var count = 0
+    /// Identifies the messages that were written in this turn. It is `nil` before the first.
+    private(set) var digest: String?
+
+    init(hasEarlierTurns: Bool) { self.hasEarlierTurns = hasEarlierTurns }
+
+    /// Appends entries. After a reset, it also marks the entries of the abandoned attempt as discarded.
+    mutating func append(_ new: [ConversationEntry], step: String, context: WorkflowContext) async throws {
+        let entries = try new.map { try $0.offloaded(context) }
+        count = try await context.write(
+            entries, after: digest == nil ? nil : count,
+            behind: { [hasEarlierTurns] in hasEarlierTurns && $0.endsTurn },
+            void: { .reset(discarded: $0) }, step: step)
+        let bodies = try CanonicalJSON.encode(entries.compactMap(\.body))
+        digest = StepRequest.digest(of: Array((digest ?? "").utf8) + bodies)
+    }
+}
+
+extension ChatMessage {
+    var withoutProviderData: ChatMessage {
+        var message = self
+        message.providerData = nil
+        message.toolCalls = toolCalls.map { ToolCall(id: $0.id, name: $0.name, arguments: $0.arguments) }
+        return message
+    }
+}
+
+extension OrchestraClient {
+    /// Returns the first entries of a conversation's transcript, without loading large messages.
+    ///
+    /// A task can reach a worker before the silo learns that the task and the last entry have committed. In that case,
+    /// this method waits for the missing entries.
+    ///
+    /// - Parameters:
+    ///   - count: The number of entries to return.
+    ///   - cache: The worker's cache, and a key that identifies this run of the workflow.
+    func conversationEntries(
+        _ count: Int, in id: String, cache: (transcripts: TranscriptCache, run: String)? = nil
+    ) async throws(OrchestraError) -> [ConversationEntry] {
+        let workflow = try grain(WorkflowGrain.self, key: id)
+        var found = cache.map { Array($0.transcripts.entries(of: $0.run).prefix(count)) } ?? []
+        var version: UInt64?
+        while found.count < count {
+            let (page, present) = try await workflow.elements(
+                of: ConversationEntry.list, from: found.count, limit: count - found.count, newerThan: version)
+            found += page.elements
+            version = page.elements.isEmpty ? present : nil
+        }
+        if let cache { cache.transcripts.store(found, of: cache.run) }
+        for case .reset(let discarded) in found {
+            for index in discarded.clamped(to: found.indices) { found[index] = .discarded(found[index].original) }
+        }
+        return found
+    }
+}
+
+extension TenantBlobs {
+    /// Returns the entries with the messages that were too large for a record.
+    ///
+    /// - Parameters:
+    ///   - indices: The entries to load. The default is all.
+    ///   - limit: The maximum total size to load, in bytes. The latest messages take precedence, and the others remain
+    ///     notes.
+    func loadingMessages(
+        of entries: [ConversationEntry], at indices: [Int]? = nil, limit: Int = TenantBlobs.maximumSize
+    ) async throws(OrchestraError) -> [ConversationEntry] {
+        var entries = entries
+        var remaining = limit
+        for index in (indices ?? Array(entries.indices)).reversed() {
+            guard let reference = entries[index].original.body?.blob.flatMap(BlobReference.init),
+                reference.size <= remaining
+            else { continue }
+            remaining -= reference.size
+            let message = try await MessageCoding.decode(ChatMessage.self, from: Bytes(read(reference.id)))
+            entries[index] = entries[index].replacingBody(with: StoredMessage(message))
+        }
+        return entries
+    }
+}

@@ -1,0 +1,248 @@
+import Foundation
+import Logging
+package import OrchestraCore
+import OrchestraGrains
+import OrchestraKernel
+import OrchestraModels
+import OrchestraWorkflows
+
+/// One attempt to apply an effect, which coordinates with other attempts through the effect's record.
+struct EffectRun {
+    /// The number of polls without a renewal after which a waiting run takes over the reservation.
+    static let pollsBeforeTakeover = 20
+    private static let renewalInterval = Duration.seconds(3)
+
+    let call: ExecutableCall
+    let effect: Effect
+    let context: ToolContext
+    let record: GrainReference<EffectRecord>
+    /// The amount that the effect takes from a budget, if it has one.
+    var charge: EffectCharge?
+    var pollInterval = Duration.milliseconds(500)
+    /// The unique id of this run. The task id is not enough, because two workers can have the same task after a
+    /// rebalance.
+    let runner = UUID().uuidString
+
+    /// A run that may or may not have applied the effect.
+    private struct UnclearRun {
+        var id: String?
+        /// Whether the receiver may have forgotten the idempotency key.
+        var isOld = false
+        /// The run's error, if it is the current run.
+        var failure: (any Error)?
+    }
+
+    private struct TakenOver: Error {
+        var status: EffectRecord.ReservationResult
+    }
+
+    /// Applies the effect unless it was already applied, and returns its result.
+    ///
+    /// - Parameter resolution: A person's answer about an earlier run, if there is one.
+    /// - Throws: ``ToolError`` if this call had no effect.
+    func reply(after resolution: ToolTask.Resolution? = nil) async throws -> ToolTask.Reply {
+        let undoneRun = resolution?.choice == .happened ? nil : resolution?.run
+        while true {
+            switch try await reserve(undone: undoneRun) {
+            case .begin:
+                guard let resolution else { return try await run() }
+                return try await follow(resolution)
+            case .unclear(let run, let isOld):
+                if let resolution, resolution.choice == .happened { return try await follow(resolution) }
+                // The person has not seen this run, so their answer does not say what became of it.
+                return try await reconcile(UnclearRun(id: run, isOld: isOld), resolution: resolution)
+            case .underway:
+                try await Task.sleep(for: pollInterval)
+            case .erased:
+                throw ToolError("The \(effect.action) of \(effect.subject) was already done. Its details were deleted.")
+            case .doneForAnotherUser:
+                throw ToolError("The \(effect.action) of \(effect.subject) was already done for another user.")
+            case .applied(let receipt, let arguments):
+                let text = try await context.cluster.blobs.resolve(receipt)
+                let result = try MessageCoding.decode(ToolResult.self, from: Bytes(text.utf8))
+                guard arguments == call.arguments else {
+                    throw ToolError(
+                        "The \(effect.action) of \(effect.subject) was already done with other arguments: "
+                            + "\(arguments). Its result was: \(result.content.text.truncated(toBytes: 10_000))")
+                }
+                return .ended(result: result)
+            }
+        }
+    }
+
+    /// Acts on a person's answer. This run must have the reservation.
+    private func follow(_ resolution: ToolTask.Resolution) async throws -> ToolTask.Reply {
+        switch resolution.choice {
+        // The person may have applied the effect manually, even if no worker started it.
+        case .happened: return try await recordApplied(resolution.confirmation)
+        case .retry: return try await run()
+        case .failed:
+            try await settle(.notApplied)
+            return .ended(result: resolution.failure)
+        }
+    }
+
+    // MARK: Running the tool
+
+    private func run() async throws -> ToolTask.Reply {
+        if let approval = try await chargeBudget() {
+            return .needsApproval(approval: PendingApproval(requirement: approval, arguments: call.arguments))
+        }
+        let output: MessageContent
+        do {
+            output = try await runWhileRenewing()
+        } catch let loss as TakenOver {
+            guard case .unclear(let run, let isOld) = loss.status else { return try await reply() }
+            // This run has the reservation again, but the effect may have been applied in the meantime.
+            return try await reconcile(UnclearRun(id: run, isOld: isOld))
+        } catch let rejection as ToolError {
+            try await settle(.notApplied)
+            throw rejection
+        } catch let error as OrchestraError where call.isUntouchedIfUnavailable && error.code == .unavailable {
+            try await settle(.notApplied)
+            throw error
+        } catch {
+            guard !Task.isCancelled else { throw error }
+            return try await reconcile(UnclearRun(id: runner, failure: error))
+        }
+        // This is outside the `do` block, because the effect was applied even if settling fails.
+        return .ended(result: try await settle(appliedWith: output))
+    }
+
+    /// Reserves the effect's amount, and returns the approval that is missing if the budget cannot cover it.
+    private func chargeBudget() async throws -> ApprovalRequirement? {
+        guard let charge else { return nil }
+        let isCovered: Bool
+        do {
+            isCovered = try await charge.reserve()
+        } catch {
+            try await settle(.notApplied)
+            throw error
+        }
+        if isCovered { return nil }
+        try await settle(.notApplied)
+        return call.policy.spendingLimit?.approval
+    }
+
+    /// Runs the tool and renews the reservation until the tool returns.
+    private func runWhileRenewing() async throws -> MessageContent {
+        try await withThrowingTaskGroup(of: MessageContent.self) { group in
+            group.addTask { try await call.run(context) }
+            group.addTask {
+                while true {
+                    try await Task.sleep(for: EffectRun.renewalInterval)
+                    // Another run takes over if this process is paused or disconnected for too long.
+                    guard let status = try? await reserve(), status != .begin else { continue }
+                    throw TakenOver(status: status)
+                }
+            }
+            defer { group.cancelAll() }
+            return try await group.next() ?? ""
+        }
+    }
+
+    // MARK: Reconciling
+
+    /// Asks the tool whether a run took effect, and then completes, retries or reports an unknown outcome.
+    private func reconcile(_ run: UnclearRun, resolution: ToolTask.Resolution? = nil) async throws -> ToolTask.Reply {
+        if run.id != runner { charge?.keepForEarlierRun() }
+        switch try await askTool() {
+        case .applied(let output):
+            return try await recordApplied(output)
+        case .notApplied:
+            // Reserve again, because another run may have taken over during reconciliation.
+            guard let failure = run.failure else { return try await reply(after: resolution) }
+            try await settle(.notApplied)
+            throw ToolError("The call failed and had no effect: \(failure)")
+        case .unknown:
+            let mayRepeat = call.policy.kind != .once && !run.isOld && resolution?.choice != .failed
+            guard mayRepeat else {
+                try await settle(.unknown)
+                return .unknown(run: run.id, error: EffectRun.explanation(of: run))
+            }
+            guard let failure = run.failure else { return try await reply() }
+            // If the receiver has responded with an error, it did not apply the effect.
+            let isRejected = (failure as? OrchestraError)?.isDefiniteRejection == true
+            try await settle(isRejected ? .notApplied : .unknown)
+            // A retry of the task also retries the effect.
+            throw failure
+        }
+    }
+
+    private func askTool() async throws -> EffectOutcome<MessageContent> {
+        // Discard what the run that failed has offered.
+        _ = context.notifications.take()
+        _ = context.citations.take()
+        do {
+            return try await call.reconcile(context)
+        } catch  where error is ToolError || (error as? OrchestraError)?.isDefiniteRejection == true {
+            // These errors would report that the call has failed, but they say nothing about the earlier run.
+            context.kernel.logger.warning("A tool could not reconcile its effect", metadata: ["error": "\(error)"])
+            return .unknown
+        } catch {
+            // Release the reservation, so that other runs do not wait for this one. If that fails too, they take over.
+            try? await settle(.unknown)
+            throw error
+        }
+    }
+
+    private static func explanation(of run: UnclearRun) -> String {
+        guard let failure = run.failure else {
+            return "An earlier attempt started the call but did not record its result. Its worker may have crashed."
+        }
+        return Secrets.shared.redacting("\(failure)")
+    }
+
+    // MARK: The record
+
+    private func reserve(undone: String? = nil) async throws(OrchestraError) -> EffectRecord.ReservationResult {
+        try await record.send(
+            EffectRecord.Reserve(
+                runner: runner, arguments: call.arguments, undone: undone, user: context.caller.ownerID,
+                conversation: context.task.conversationID))
+    }
+
+    /// Records that an earlier run has applied the effect, and returns its result. It throws if that run had other
+    /// arguments.
+    private func recordApplied(_ output: MessageContent) async throws -> ToolTask.Reply {
+        _ = try await settle(appliedWith: output)
+        return try await reply()
+    }
+
+    /// Records that the effect was applied, and returns the result that was recorded.
+    private func settle(appliedWith output: MessageContent) async throws -> ToolResult {
+        var result = await context.result(with: output)
+        let receipt: String
+        do {
+            receipt = try await context.cluster.blobs.offload(MessageCoding.text(result))
+        } catch {
+            // The effect has been applied, so it must be recorded even if its result cannot be stored.
+            context.kernel.logger.warning(
+                "Truncated the result of a tool, because it could not be stored", metadata: ["error": "\(error)"])
+            let beginning = output.text.truncated(toBytes: 10_000)
+            result = .succeeded("The call succeeded, but its result could not be stored. It begins: \(beginning)")
+            receipt = try MessageCoding.text(result)
+        }
+        do {
+            try await settle(.applied(receipt: receipt))
+        } catch let error as OrchestraError where error.isDefiniteRejection {
+            // The call must not be reported as failed. A retry of the task reconciles it.
+            throw OrchestraError(.outcomeUnknown, "The call succeeded, but it was not recorded: \(error.message)")
+        }
+        return result
+    }
+
+    private func settle(_ outcome: EffectRecord.Outcome) async throws {
+        let settle = EffectRecord.Settle(runner: runner, end: outcome, notifications: context.notifications.take())
+        // Settle the budget first, because the next run of this effect has the same reservation id.
+        await charge?.settle(outcome)
+        _ = try await record.send(settle, timeout: .seconds(30))
+    }
+}
+
+extension OrchestraError {
+    /// Whether the error is a definite rejection by the receiver. Otherwise the request may have taken effect.
+    package var isDefiniteRejection: Bool {
+        ![.unavailable, .overloaded, .outcomeUnknown, .deadlineExceeded].contains(code)
+    }
+}

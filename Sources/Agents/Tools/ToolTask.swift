@@ -1,0 +1,146 @@
+import Crypto
+import Logging
+import OrchestraCore
+import OrchestraGrains
+import OrchestraKernel
+import OrchestraModels
+import OrchestraWorkflows
+
+/// One attempt to run a tool call on a worker. Swift tools, built-in tools and MCP tools all run through this task.
+struct ToolTask: ConversationTask {
+    enum Reply: Codable, Sendable, Hashable {
+        /// The call has ended. The conversation must publish the notifications.
+        case ended(result: ToolResult, notifications: [NotificationEvent] = [])
+        /// It is unknown whether the call took effect, so a person must decide.
+        ///
+        /// - Parameters:
+        ///   - run: The run whose outcome is unknown, or `nil` if the run cannot be identified.
+        ///   - error: The reason why the outcome is unknown.
+        case unknown(run: String?, error: String)
+        /// The call did not run, because its arguments need an approval that the task did not have.
+        case needsApproval(approval: PendingApproval)
+        /// The call did not run, because an operator has paused the tool.
+        case paused
+    }
+
+    /// A person's answer about a run whose outcome was unknown.
+    struct Resolution: Codable, Sendable {
+        var choice: OutcomeResolution
+        /// The run that the answer refers to, as reported by ``Reply/unknown(run:error:)``.
+        var run: String?
+        /// The person's note, such as a booking number. It becomes part of the result.
+        var note: String?
+    }
+
+    static let kind = TaskKind("toolCall")
+
+    var name: String
+    /// Identifies the call in all its attempts. It is the subject of an effect that has no other subject.
+    var callID: String
+    /// The arguments as the model wrote them, or as they were approved.
+    private(set) var arguments: String
+    /// The requirements under which people have approved exactly these arguments.
+    var approvals: [ApprovalRequirement] = []
+    var resolution: Resolution?
+    var origin: Origin?
+
+    init(name: String, callID: String, arguments: String, origin: Origin?) {
+        self.name = name
+        self.callID = callID
+        self.arguments = arguments
+        self.origin = origin
+    }
+
+    /// Changes the arguments. Approvals of the earlier arguments no longer count.
+    mutating func setArguments(_ new: String) {
+        guard !new.hasSameBytes(as: arguments) else { return }
+        arguments = new
+        approvals = []
+    }
+
+    /// Checks the call against its policy, and runs it.
+    func run(among tools: [AgentTool], context: AgentContext) async throws -> Reply {
+        do {
+            var call = try tools.named(name).decodeCall(arguments)
+            // The policy is evaluated here, on the arguments that will run, regardless of the earlier plan.
+            if let missing = call.policy.approvals.first(where: { !isApproved($0) }) {
+                return .needsApproval(approval: PendingApproval(requirement: missing, arguments: call.arguments))
+            }
+            let mayRunTool = resolution == nil || resolution?.choice == .retry
+            if mayRunTool, try await context.isPaused(name) { return .paused }
+            if let hook = context.toolHook { call = hook.applied(to: call, of: name) }
+            if context.caller.user != nil {
+                context.kernel.logger.audit(
+                    "tool", by: context.caller, workflow: context.workflowID, ["tool": "\(name)"])
+            }
+            return try await execute(call, context: context)
+        } catch let error as ToolError {
+            return .ended(result: .failed(Secrets.shared.redacting(error.reason)))
+        } catch let error as OrchestraError where error.isDefiniteRejection {
+            return .ended(result: .failed(Secrets.shared.redacting(error.message)))
+        }
+    }
+
+    private func isApproved(_ requirement: ApprovalRequirement) -> Bool {
+        approvals.contains { $0.satisfies(requirement) }
+    }
+
+    private func execute(_ call: ExecutableCall, context: AgentContext) async throws -> Reply {
+        guard let effect = call.policy.effect(ofTool: name, call: callID) else {
+            return try await runWithoutRecord(call, context: ToolContext(idempotencyKey: nil, task: context))
+        }
+        let key = effect.key(in: Tenant(owning: context.workflowID))
+        let digest = Hexadecimal.text(of: SHA256.hash(data: Array(key.utf8)))
+        let toolContext = ToolContext(idempotencyKey: "effect-\(digest)", task: context)
+        guard call.policy.needsRecord else { return try await runWithoutRecord(call, context: toolContext) }
+
+        // A side effect must record its outcome, even if the conversation is cancelled.
+        try context.cancellation.preventCancellation()
+        var run = EffectRun(
+            call: call, effect: effect, context: toolContext,
+            record: try context.cluster.grain(EffectRecord.self, key: digest))
+        if let limit = call.policy.spendingLimit {
+            run.charge = try EffectCharge(
+                effect.amount, limit: limit, id: digest + StepRequest.digest(of: call.arguments.utf8),
+                isApproved: isApproved(limit.approval), context: context)
+        }
+        if let interval = context.toolHook?.pollInterval { run.pollInterval = interval }
+        return try await run.reply(after: resolution)
+    }
+
+    private func runWithoutRecord(_ call: ExecutableCall, context: ToolContext) async throws -> Reply {
+        if let resolution {
+            switch resolution.choice {
+            case .happened: return .ended(result: .succeeded(resolution.confirmation))
+            case .failed: return .ended(result: resolution.failure)
+            case .retry: break
+            }
+        }
+        let result = await context.result(with: try await call.run(context))
+        return .ended(result: result, notifications: context.notifications.take())
+    }
+}
+
+extension ToolTask.Resolution {
+    /// The output of a call that a person has found to have taken effect.
+    var confirmation: MessageContent { "An operator confirmed that the action was done\(noteSuffix)" }
+    /// The result of a call that a person has found to have failed.
+    var failure: ToolResult { .failed("An operator confirmed that the action failed\(noteSuffix)") }
+
+    private var noteSuffix: String { note.map { ": \($0)" } ?? "." }
+}
+
+extension ToolContext {
+    /// Returns the result of a call that has succeeded, with its attachments moved to the blob store.
+    func result(with output: MessageContent) async -> ToolResult {
+        var content = output
+        for (index, part) in output.parts.enumerated() {
+            // The tool has already run, so keep the data in the result if the store fails.
+            guard let attachment = part.attachment, let blob = try? await cluster.blobs.store(attachment) else {
+                continue
+            }
+            content.parts[index] = ContentPart(blob)
+        }
+        return .succeeded(content, citations: citations.take())
+    }
+}

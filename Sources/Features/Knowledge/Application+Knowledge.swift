@@ -1,0 +1,44 @@
+public import OrchestraAgents
+import OrchestraCore
+import OrchestraGrains
+package import OrchestraKernel
+import OrchestraWorkflows
+
+extension Application {
+    /// The built-in feature that provides memory and knowledge.
+    package static let knowledge = Application(
+        internalGrains: [MemoryBank.self, KnowledgeCatalog.self, DocumentBucket.self, BucketDirectory.self],
+        workflows: [KnowledgeUpdate.self, KnowledgeSearch.self],
+        activities: [KnowledgeIndexer.activity, KnowledgeSearch.activity])
+
+    private struct VectorStoreComponent: ApplicationComponent {
+        var store: any VectorStore
+    }
+
+    /// Returns the application with another store for its knowledge collections than the ``EmbeddedVectorStore``.
+    ///
+    /// - Parameter store: The store. It takes precedence over the store of an included feature.
+    public func usingVectorStore(_ store: any VectorStore) -> Application {
+        var application = self
+        application.components.insert(VectorStoreComponent(store: store), at: 0)
+        return application
+    }
+
+    /// The application's vector store, if it has one.
+    package var vectorStore: (any VectorStore)? { components(ofType: VectorStoreComponent.self).first?.store }
+}
+
+/// A worker's vector store and its cache of memories.
+struct Retrieval: Sendable {
+    let store: any VectorStore
+    let memories = SegmentCache(capacity: 128 << 20)
+}
+
+extension Kernel {
+    /// Gives the kernel a vector store, or the embedded store if `store` is `nil`.
+    package mutating func use(_ store: (any VectorStore)?) {
+        retrieval = Retrieval(store: store ?? EmbeddedVectorStore())
+    }
+
+    var retrievalServices: Retrieval { retrieval as? Retrieval ?? Retrieval(store: EmbeddedVectorStore()) }
+}

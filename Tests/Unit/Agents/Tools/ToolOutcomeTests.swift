@@ -1,0 +1,203 @@
+import OrchestraTestSupport
+import OrchestraTesting
+import Synchronization
+import Testing
+
+@testable import OrchestraAgents
+@testable import OrchestraWorkflows
+
+/// Every tool call ends with a typed outcome, which does not depend on the text of its result.
+@Suite(.timeLimit(.minutes(5))) struct ToolOutcomeTests {
+    struct Say: Tool {
+        static let description = "Returns a text."
+        var text: String
+
+        func policy() -> ToolPolicy { .readOnly }
+
+        func run(_ context: ToolContext) throws -> String {
+            guard !text.isEmpty else { throw ToolError("The text is empty.") }
+            return text
+        }
+    }
+
+    /// Pays into an account, and then loses the connection unless the account has two payments.
+    struct Wire: Tool {
+        static let description = "Wires money."
+        var account: String
+        var isIdempotent: Bool?
+        var failsToReconcile: Bool?
+
+        static let budget = Budget(name: "wires", limit: .cents(100))
+
+        func policy() -> ToolPolicy {
+            let policy: ToolPolicy =
+                isIdempotent == true ? .idempotent("wire", subject: account) : .once("wire", subject: account)
+            return policy.costing(.cents(100), from: Wire.budget, overBudgetApprovers: "finance", timeout: .hours(1))
+        }
+
+        func run(_ context: ToolContext) async throws -> String {
+            let grain = try context.cluster.grain(Bank.Account.self, key: account)
+            _ = try await grain.send(Bank.Account.Pay(cents: 100))
+            if isIdempotent != true, try await grain.query(Bank.Account.Read()).value.payments.count == 2 {
+                return "wired"
+            }
+            throw OrchestraError(.outcomeUnknown, "The bank closed the connection.")
+        }
+
+        func reconcile(_ context: ToolContext) async throws -> EffectOutcome<String> {
+            if failsToReconcile == true { throw ToolError("The bank's search is switched off.") }
+            return .unknown
+        }
+    }
+
+    private static let tools: [AgentTool] = [
+        .tool(Say.self, isPublic: true), .tool(Wire.self, isPublic: true), .tool(Bank.Pay.self, isPublic: true),
+    ]
+
+    private func makeCluster(middleware: [Middleware] = []) async throws -> TestCluster {
+        try await Bank.cluster(agents: [Agent("clerk", instructions: "", tools: Self.tools, middleware: middleware)])
+    }
+
+    private func ask(_ text: String, in cluster: TestCluster) async throws -> WorkflowHandle<Conversation> {
+        try await cluster.client.start(Conversation(with: "clerk", input: text))
+    }
+
+    private func outcomes(of id: String, in cluster: TestCluster) async throws -> [ToolOutcome] {
+        try await cluster.advance(by: .zero)
+        return try await cluster.client.transcript(of: id).compactMap(\.toolOutcome)
+    }
+
+    private func directOutcome(of tool: String, _ arguments: String) async throws -> ToolOutcome {
+        let cluster = try await makeCluster()
+        let call = try await cluster.client.start(ToolUse(tool, of: "clerk", arguments: arguments))
+        _ = try? await call.result()
+        return ToolOutcome(of: try await call.status())
+    }
+
+    // MARK: Direct calls
+
+    @Test(arguments: ["Error: 404 is the topic of the article.", "Rejected. That is the title.", #"{\"$parts\":[]}"#])
+    func outputThatResemblesAnotherOutcomeSucceeds(text: String) async throws {
+        #expect(try await directOutcome(of: "say", #"{"text":"\#(text)"}"#) == .succeeded)
+    }
+
+    @Test func directCallWhoseApprovalTimesOutIsRejected() async throws {
+        #expect(try await directOutcome(of: "pay", #"{"account":"a","cents":500}"#) == .rejected)
+    }
+
+    @Test func directCallThatNobodyResolvesIsUnknown() async throws {
+        #expect(try await directOutcome(of: "wire", #"{"account":"a"}"#) == .unknown)
+    }
+
+    @Test(arguments: [#"{"text":""}"#, #"{"txt":"a"}"#]) func directCallFails(arguments: String) async throws {
+        #expect(try await directOutcome(of: "say", arguments) == .failed)
+    }
+
+    // MARK: Transcripts and evaluations
+
+    @Test(arguments: [
+        (#"say {"text":"Error: no"}"#, ToolOutcome.succeeded), (#"say {"text":""}"#, .failed), ("missing", .failed),
+        (#"pay {"account":"a","cents":500}"#, .rejected), (#"wire {"account":"a"}"#, .unknown),
+        (#"wire {"account":"a","isIdempotent":true}"#, .unknown),
+    ])
+    func transcriptAndCasesHaveTheOutcome(message: String, outcome: ToolOutcome) async throws {
+        let cluster = try await makeCluster()
+        let run = try await ask(message, in: cluster)
+        _ = try await run.result()
+        #expect(try await outcomes(of: run.id, in: cluster) == [outcome])
+        #expect(try await cluster.client.evaluationCases(of: run.id).first?.toolCalls?.map(\.outcome) == [outcome])
+    }
+
+    @Test func withheldResultKeepsItsOutcome() async throws {
+        let cluster = try await makeCluster(middleware: [.toolResult("secrets") { _, _, _ in .reject("It is secret.") }]
+        )
+        let run = try await ask(#"say {"text":"swordfish"}"#, in: cluster)
+        #expect(try await !run.result().contains("swordfish"))
+        #expect(try await outcomes(of: run.id, in: cluster) == [.succeeded])
+    }
+
+    @Test func callsThatEndedBeforeACancellationKeepTheirOutcomes() async throws {
+        let calls = [
+            ToolCall(id: "1", name: "say", arguments: #"{"text":"hello"}"#),
+            ToolCall(id: "2", name: "pay", arguments: #"{"account":"a","cents":500}"#),
+        ]
+        let model = ScriptedModel(answering: { _ in ChatMessage(.assistant, "", toolCalls: calls) })
+        let cluster = try await TestCluster(
+            Application(agents: [Agent("clerk", instructions: "", tools: Self.tools)]), model: model)
+        let run = try await ask("Go.", in: cluster)
+        _ = try await cluster.pendingRequest()
+        try await run.cancel()
+        #expect(try await outcomes(of: run.id, in: cluster) == [.succeeded, .interrupted])
+    }
+
+    @Test func modelCallCanBeInspectedWhileItsToolWaitsForApproval() async throws {
+        let cluster = try await makeCluster()
+        let run = try await ask(#"pay {"account":"a","cents":500}"#, in: cluster)
+        _ = try await cluster.pendingRequest()
+        let transcript = try await cluster.client.recordedTranscript(of: run.id)
+        let index = try #require(transcript.calls.first?.index)
+        #expect(transcript.exchange(at: index)?.response.toolCalls.map(\.name) == ["pay"])
+    }
+
+    @Test func exportedCallWithoutAnOutcomeIsRefused() {
+        let call = #"{"name":"pay","arguments":{},"result":"Rejected. No.","effect":{"action":"pay","subject":"a"}}"#
+        #expect(throws: OrchestraError.self) {
+            try EvaluationCase.parse(dataset: #"{"agent":"clerk","input":"Pay.","toolCalls":[\#(call)]}"#)
+        }
+    }
+
+    // MARK: Resolving an unknown outcome
+
+    @Test(arguments: [
+        (OutcomeResolution.happened, ToolOutcome.succeeded, 1), (.retry, .succeeded, 2), (.failed, .failed, 1),
+    ])
+    func personSeesTheErrorAndResolvesIt(choice: OutcomeResolution, outcome: ToolOutcome, runs: Int) async throws {
+        let cluster = try await makeCluster()
+        let run = try await ask(#"wire {"account":"a"}"#, in: cluster)
+        let request = try await cluster.pendingRequest()
+        guard case .unknownOutcome(let error) = request.kind else {
+            Issue.record("The request is of the kind \(request.kind).")
+            return
+        }
+        #expect(error.contains("The bank closed the connection."))
+        try await cluster.client.submitApproval(request, Approval(resolution: choice))
+        _ = try await run.result()
+        #expect(try await outcomes(of: run.id, in: cluster) == [outcome])
+        #expect(try await cluster.account("a").payments.count == runs)
+    }
+
+    @Test func failedResolutionFreesTheEffectAndItsBudget() async throws {
+        let cluster = try await makeCluster()
+        let first = try await ask(#"wire {"account":"a"}"#, in: cluster)
+        try await cluster.client.submitApproval(
+            cluster.pendingRequest(), Approval(resolution: .failed, note: "Bounced"))
+        #expect(try await first.result().contains("Bounced"))
+        _ = try await ask(#"wire {"account":"b"}"#, in: cluster)
+        let second = try await cluster.pendingRequest()
+        #expect(second.approvers == "operators", "The budget covers the second call.")
+        try await cluster.client.submitApproval(second, Approval(resolution: .failed))
+        try await cluster.advance(by: .zero)
+        #expect(try await ask(#"wire {"account":"a"}"#, in: cluster).result() == "wired")
+    }
+
+    @Test func errorOfReconcileDoesNotMeanThatTheCallFailed() async throws {
+        let cluster = try await makeCluster()
+        _ = try await ask(#"wire {"account":"a","failsToReconcile":true}"#, in: cluster)
+        #expect(try await cluster.pendingRequest().kind != .approval)
+    }
+
+    @Test func decisionMustFitTheKindOfRequest() async throws {
+        let cluster = try await makeCluster()
+        _ = try await ask(#"pay {"account":"a","cents":500}"#, in: cluster)
+        let approval = try await cluster.pendingRequest()
+        await expectError(.invalidArgument) {
+            try await cluster.client.submitApproval(approval, Approval(resolution: .happened))
+        }
+        try await cluster.client.submitApproval(approval, Approval(isApproved: false))
+        _ = try await ask(#"wire {"account":"a"}"#, in: cluster)
+        let outcome = try await cluster.pendingRequest()
+        await expectError(.invalidArgument) {
+            try await cluster.client.submitApproval(outcome, Approval(isApproved: true, edited: "{}"))
+        }
+    }
+}
