@@ -1,6 +1,7 @@
 import ArgumentParser
 import Foundation
 import OrchestraAgents
+import OrchestraAssembly
 import OrchestraCore
 import OrchestraGrains
 import OrchestraModels
@@ -38,7 +39,7 @@ struct ChatCommand: ApplicationCommand {
 
     @OptionGroup var cluster: SiloOptions
 
-    func run(_ application: Orchestra) async throws {
+    func run(_ application: AssembledApplication) async throws {
         let agents = application.agents.filter(\.holdsConversations).map(\.name)
         guard agents.contains(agent) else {
             throw OrchestraError(
@@ -117,6 +118,12 @@ struct ChatCommand: ApplicationCommand {
 
     /// Shows an approval request and, on a terminal, submits the user's decision.
     private func prompt(for request: ApprovalRequest, _ client: OrchestraClient, isTerminal: Bool) async throws {
+        if case .unknownOutcome(let error) = request.kind {
+            let command = "\(programName) workflow resolve \(request.id) --as happened|retry|failed"
+            return Console.printError(
+                "\(request.title)\n  \(request.details)\n  Error: \(error)\n  A member of \(request.approvers) can run: \(command)"
+            )
+        }
         let step = request.step.contains(" ") ? "'\(request.step)'" : request.step
         let command = "\(programName) workflow approve \(request.workflowID) \(step)"
         Console.printError(

@@ -1,10 +1,10 @@
-import ArgumentParser
+public import ArgumentParser
 import Foundation
 import OrchestraCore
 import OrchestraGrains
 import OrchestraNode
 import OrchestraSilo
-import OrchestraWorkflows
+public import OrchestraWorkflows
 
 /// `orchestra workflow`: inspects and controls workflows.
 struct WorkflowCommand: AsyncParsableCommand {
@@ -20,6 +20,7 @@ struct WorkflowCommand: AsyncParsableCommand {
             """,
         subcommands: [
             ListWorkflows.self, ListApprovals.self, ShowWorkflow.self, ApproveStep.self, RejectStep.self,
+            ResolveOutcome.self,
             SignalWorkflow.self, CancelWorkflowCommand.self, ResumeWorkflowCommand.self, ResetWorkflowCommand.self,
             ForkWorkflow.self,
             BatchWorkflows.self, ReplayWorkflows.self, ExportWorkflow.self,
@@ -61,7 +62,7 @@ struct ShowWorkflow: AsyncParsableCommand {
     }
 }
 
-/// The options that `approve` and `reject` share.
+/// The options that `approve`, `reject` and `resolve` share.
 struct DecisionOptions: ParsableArguments {
     @Argument(
         help: ArgumentHelp(
@@ -76,15 +77,21 @@ struct DecisionOptions: ParsableArguments {
     @Option(help: ArgumentHelp("The name of the approver.", valueName: "name"))
     var by: String?
 
-    func decide(
-        isApproved: Bool, edited: String? = nil, workflow: WorkflowOptions, cluster: SiloOptions
-    ) async throws {
+    /// Submits a decision with the note and the name from these options, and prints what was recorded.
+    func submit(_ decision: Approval, workflow: WorkflowOptions, cluster: SiloOptions) async throws {
         let (id, number) = try step == nil ? ApprovalRequest.parse(id: workflow.id) : (workflow.id, 0)
         let grain = try await cluster.client().grain(WorkflowGrain.self, key: id)
         let request = if let step { try await find(step, in: grain, cluster) } else { number }
-        let approval = Approval(isApproved: isApproved, note: note, edited: edited, decidedBy: by)
-        _ = try await grain.send(SubmitApproval(step: request, approval), timeout: cluster.timeLeft)
-        Console.print(isApproved ? "Approved." : "Rejected.")
+        var approval = decision
+        approval.note = note
+        approval.decidedBy = by
+        let recorded = try await grain.send(SubmitApproval(step: request, approval), timeout: cluster.timeLeft)
+        switch recorded.resolution {
+        case nil: Console.print(recorded.isApproved ? "Approved." : "Rejected.")
+        case .happened: Console.print("Recorded that the action happened.")
+        case .retry: Console.print("The action runs again.")
+        case .failed: Console.print("Recorded that the action failed.")
+        }
     }
 
     /// Waits until the step makes its request. At the timeout, the error lists the steps that the workflow is waiting
@@ -119,7 +126,7 @@ struct ApproveStep: AsyncParsableCommand {
     var edited: String?
 
     func run() async throws {
-        try await decision.decide(isApproved: true, edited: edited, workflow: workflow, cluster: cluster)
+        try await decision.submit(Approval(isApproved: true, edited: edited), workflow: workflow, cluster: cluster)
     }
 }
 
@@ -134,7 +141,33 @@ struct RejectStep: AsyncParsableCommand {
     @OptionGroup var decision: DecisionOptions
     @OptionGroup var cluster: SiloOptions
 
-    func run() async throws { try await decision.decide(isApproved: false, workflow: workflow, cluster: cluster) }
+    func run() async throws {
+        try await decision.submit(Approval(isApproved: false), workflow: workflow, cluster: cluster)
+    }
+}
+
+extension OutcomeResolution: ExpressibleByArgument {}
+
+struct ResolveOutcome: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "resolve", abstract: "Say what became of a tool call whose outcome is unknown.",
+        discussion: """
+            `workflow approvals` lists these requests with their errors. Choose `happened` if the call took effect,
+            `retry` to run it again, or `failed` to tell the model that it had no effect.
+
+              \(commandName) workflow resolve REQUEST_ID --as happened --note "Booking 4711"
+            """)
+
+    @OptionGroup var workflow: WorkflowOptions
+    @OptionGroup var decision: DecisionOptions
+    @OptionGroup var cluster: SiloOptions
+
+    @Option(name: .customLong("as"), help: ArgumentHelp("What became of the call.", valueName: "resolution"))
+    var resolution: OutcomeResolution
+
+    func run() async throws {
+        try await decision.submit(Approval(resolution: resolution), workflow: workflow, cluster: cluster)
+    }
 }
 
 struct SignalWorkflow: AsyncParsableCommand {

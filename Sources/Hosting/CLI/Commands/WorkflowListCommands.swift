@@ -54,9 +54,10 @@ struct ListApprovals: AsyncParsableCommand {
         let list = try await client.pendingApprovals(
             for: approvers, limit: page.limit, after: page.after, timeout: cluster.timeLeft)
         let rows = list.requests.map { request in
-            [
-                request.workflowID, request.step, request.approvers, request.deadline.text, request.id,
-                request.title.shortLine,
+            var title = request.title.shortLine
+            if case .unknownOutcome(let error) = request.kind { title += " Error: \(error.shortLine)" }
+            return [
+                request.workflowID, request.step, request.approvers, request.deadline.text, request.id, title,
                 request.details.split(whereSeparator: \.isWhitespace).joined(separator: " ").shortLine,
             ]
         }
