@@ -10,6 +10,51 @@ struct ApprovalButtons: Sendable {
 
     private static let clockSkewTolerance = Duration.minutes(1)
 
+    /// An answer that a person can give. The raw value is the name that the HTTP API uses for it.
+    enum Button: String {
+        case approve, reject, happened, retry, failed
+
+        var decision: Approval {
+            switch self {
+            case .approve: Approval(isApproved: true)
+            case .reject: Approval(isApproved: false)
+            case .happened: Approval(resolution: .happened)
+            case .retry: Approval(resolution: .retry)
+            case .failed: Approval(resolution: .failed)
+            }
+        }
+
+        var label: String {
+            switch self {
+            case .approve: "Approve"
+            case .reject: "Reject"
+            case .happened: "It happened"
+            case .retry: "Run it again"
+            case .failed: "It failed"
+            }
+        }
+
+        /// The words that replace the buttons after this answer.
+        var report: String {
+            switch self {
+            case .approve: "Approved"
+            case .reject: "Rejected"
+            case .happened: "Marked as done"
+            case .retry: "Sent again"
+            case .failed: "Marked as failed"
+            }
+        }
+
+        /// Discord's number for a green, a gray or a red button.
+        var style: Int {
+            switch self {
+            case .approve, .happened: 3
+            case .retry: 2
+            case .reject, .failed: 4
+            }
+        }
+    }
+
     private let bot: Bot
 
     init(_ bot: Bot) { self.bot = bot }
@@ -21,12 +66,13 @@ struct ApprovalButtons: Sendable {
         let place = bot.settings.place(ofServer: message.sender.server)
         let isForThread = place?.approvalsChannel == nil && place?.groups.contains(request.approvers) == true
         guard isForThread || request.approvers == ApprovalButtons.confirmationGroup else { return }
-        let prompt = ApprovalPrompt.Request(
+        var prompt = ApprovalPrompt.Request(
             id: request.id, workflow: request.workflowID, server: message.sender.server,
             title: String(request.title.unicodeScalars.prefix(1_000)),
             details: String(request.details.unicodeScalars.prefix(8_000)),
             isTruncated: request.title.unicodeScalars.count > 1_000 || request.details.unicodeScalars.count > 8_000,
             approvers: request.approvers, since: request.since, deadline: request.deadline)
+        if case .unknownOutcome(let error) = request.kind { prompt.error = error }
         try await post(prompt, to: message.answerChannel)
     }
 
@@ -36,7 +82,7 @@ struct ApprovalButtons: Sendable {
         let earlier = try await bot.send(
             ApprovalPrompt.Prepare(request: request, channel: channel), to: ApprovalPrompt.self, key)
         guard !earlier.posts.contains(where: { $0.approvers == request.approvers }) else { return }
-        let (content, isComplete) = request.rendered
+        let content = request.rendered.content
         var posted: JSONValue?
         if earlier.request?.approvers == request.approvers {
             // An earlier leader may have posted the message without recording it.
@@ -45,14 +91,13 @@ struct ApprovalButtons: Sendable {
             }
         }
         if posted == nil {
-            let approve: JSONValue = [
-                "type": 2, "style": 3, "label": "Approve",
-                "custom_id": .string("approve:\(key):\(request.fingerprint)"),
-            ]
-            let reject: JSONValue = [
-                "type": 2, "style": 4, "label": "Reject", "custom_id": .string("reject:\(key):\(request.fingerprint)"),
-            ]
-            let row: JSONValue = ["type": 1, "components": isComplete ? [approve, reject] : [reject]]
+            let buttons = request.buttons.map { button -> JSONValue in
+                [
+                    "type": 2, "style": .integer(button.style), "label": .string(button.label),
+                    "custom_id": .string("\(button.rawValue):\(key):\(request.fingerprint)"),
+                ]
+            }
+            let row: JSONValue = ["type": 1, "components": .array(buttons)]
             let nonce = digest(key, request.approvers, "\(request.since.millisecondsSinceEpoch)")
             posted = try await bot.api.post(content, to: channel, nonce: nonce, ["components": [row]])
         }
@@ -87,30 +132,33 @@ struct ApprovalButtons: Sendable {
 
     /// Applies a button press, and returns the reply for the user.
     func press(_ customID: String, _ interaction: Interaction) async throws -> String {
-        guard let parts = customID.wholeMatch(of: /(approve|reject):([0-9a-f]{24}):([0-9a-f]{24})/),
+        guard let parts = customID.wholeMatch(of: /([a-z]+):([0-9a-f]{24}):([0-9a-f]{24})/),
             case let key = String(parts.2),
             let request = try await bot.query(ApprovalPrompt.Read(), of: ApprovalPrompt.self, key).request,
             request.server == interaction.sender.server, parts.3 == request.fingerprint,
-            parts.1 == "reject" || request.rendered.isComplete,
+            let button = Button(rawValue: String(parts.1)), request.buttons.contains(button),
             try await isCurrent(request)
         else { throw OrchestraError(.notFound, "This approval request is unknown or has expired.") }
         let user = try await bot.user(for: interaction.sender)
-        let isApproved = parts.1 == "approve"
         let isConfirmation = request.approvers == ApprovalButtons.confirmationGroup
         guard isConfirmation || !user.caller.groups.isEmpty else {
             throw OrchestraError(.forbidden, "You do not have a role that may decide this request.")
         }
         try await retryingOutages {
             try await user.decide(
-                approval: request.id, Approval(isApproved: isApproved), excludingRequester: true,
+                approval: request.id, button.decision, excludingRequester: true,
                 idempotencyKey: "discord-\(interaction.id)")
         }
         // The server's feed reports all other decisions.
         if isConfirmation {
             try await record(
-                .init(outcome: ApprovalButtons.outcome(isApproved: isApproved, by: user.caller.user)), key: key)
+                .init(outcome: ApprovalButtons.outcome(of: button, by: user.caller.user)), key: key)
         }
-        return isApproved ? "You have approved the request." : "You have rejected the request."
+        switch button {
+        case .approve: return "You have approved the request."
+        case .reject: return "You have rejected the request."
+        case .happened, .retry, .failed: return "You have resolved the outcome."
+        }
     }
 
     /// Returns `false` if a later workflow has reused the id, because its request would have other details.
@@ -122,9 +170,9 @@ struct ApprovalButtons: Sendable {
     /// Returns the line that reports a decision.
     ///
     /// - Parameter user: The approver, or `nil` if it is unknown.
-    static func outcome(isApproved: Bool, by user: String?, isTimedOut: Bool = false) -> String {
+    static func outcome(of button: Button, by user: String?, isTimedOut: Bool = false) -> String {
         let name = user.map { $0.hasPrefix("discord:") ? "<@\($0.dropFirst(8).prefix(20))>" : $0.asCode }
-        return "**\(isApproved ? "Approved" : "Rejected")**"
+        return "**\(button.report)**"
             + (isTimedOut ? " at the timeout" : name.map { " by \($0)" } ?? "")
     }
 }
@@ -136,11 +184,19 @@ extension ApprovalPrompt.Request {
     /// Identifies the text that a button approves, because a later workflow can reuse the request's id.
     fileprivate var fingerprint: String { digest(title, details) }
 
+    /// The answers that the message offers. If it does not show the whole request, only the answer that runs nothing
+    /// remains.
+    fileprivate var buttons: [ApprovalButtons.Button] {
+        if error == nil { return rendered.isComplete ? [.approve, .reject] : [.reject] }
+        return rendered.isComplete ? [.happened, .retry, .failed] : [.failed]
+    }
+
     /// The message's content, and whether it shows the whole request. Only a complete request can be approved.
     fileprivate var rendered: (content: String, isComplete: Bool) {
         func content(_ title: String, _ details: String) -> String {
             // A zero-width space keeps the text from ending the code block.
-            let text = [title, details].filter { !$0.isEmpty }.joined(separator: "\n\n").replacing(
+            let cause = error.map { "Error: \(String($0.unicodeScalars.prefix(400)))" } ?? ""
+            let text = [title, details, cause].filter { !$0.isEmpty }.joined(separator: "\n\n").replacing(
                 "`", with: "`\u{200B}")
             return
                 "**Approval requested** from \(approvers.asCode), until <t:\(deadline.millisecondsSinceEpoch / 1_000):f>\n```\n\(text)\n```"

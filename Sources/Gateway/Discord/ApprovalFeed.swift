@@ -65,8 +65,9 @@ struct ApprovalFeed: Sendable {
                 return try await ApprovalButtons(bot).record(.init(outcome: "**Withdrawn** by the workflow"), key: key)
             }
             if notification.topic == "approval.decided" {
+                let answer = ApprovalButtons.Button(rawValue: data["resolution"]?.stringValue ?? text("decision"))
                 let outcome = ApprovalButtons.outcome(
-                    isApproved: text("decision") == "approve", by: data["decidedBy"]?.stringValue,
+                    of: answer ?? .reject, by: data["decidedBy"]?.stringValue,
                     isTimedOut: data["timedOut"] == true)
                 return try await ApprovalButtons(bot).record(ApprovalPrompt.Record(outcome: outcome), key: key)
             }
@@ -74,7 +75,8 @@ struct ApprovalFeed: Sendable {
             let request = ApprovalPrompt.Request(
                 id: text("approvalId"), workflow: text("workflowId"), server: server, title: notification.title,
                 details: text("details"), isTruncated: data["isTruncated"] == true, approvers: text("approvers"),
-                since: notification.timestamp, deadline: Timestamp(rfc3339: text("deadline")) ?? notification.timestamp)
+                since: notification.timestamp, deadline: Timestamp(rfc3339: text("deadline")) ?? notification.timestamp,
+                error: data["error"]?.stringValue)
             try await ApprovalButtons(bot).post(request, to: channel)
         }
         try Task.checkCancellation()

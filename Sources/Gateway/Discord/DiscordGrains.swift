@@ -217,6 +217,8 @@ struct ApprovalPrompt: Grain, Codable {
         /// The time at which the request was made or escalated.
         var since: Timestamp
         var deadline: Timestamp
+        /// For a request about an unknown outcome, the error that has left it unknown.
+        var error: String?
     }
 
     struct Post: Codable, Sendable, Hashable {
