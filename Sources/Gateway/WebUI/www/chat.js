@@ -2,7 +2,7 @@
 import {action, api, count, h, money, newID, poll, show, workflowLink} from './base.js';
 import {request, stream} from './socket.js';
 import {approvalForm} from './inbox.js';
-import {attachments, reasoning, showText, sources, toolCall} from './messages.js';
+import {attachments, reasoning, showText, showToolResult, sources, toolCall} from './messages.js';
 
 /// This tab's current conversation: its id, its agent, whether it exists in the cluster (`isBegun`), the unsent text
 /// (`draft`) and the unanswered message (`pending`).
@@ -246,7 +246,7 @@ class Speaker {
   showMessage(message) {
     if (message.role === 'tool') {
       const result = this.#results.get(message.toolCallId);
-      if (result) result.textContent = message.content;
+      if (result) showToolResult(result, message.content, message.outcome);
       return;
     }
     if (message.reasoning) {

@@ -93,7 +93,7 @@ function drawCase({id, input, outcome, recorded, candidate, effects, scores, jud
   const conversation = /^(.+)#\d+$/.exec(id)?.[1];
   const side = (title, {answer, toolCalls, usage, milliseconds}, fallback) => h('div', {class: 'stack'},
     h('div', {class: 'row'}, h('h3', {}, title), h('span', {class: 'muted'}, [usage && `${whole(tokens(usage))} tokens`, amount(usage?.cost), milliseconds && span(milliseconds / 1000)].filter(Boolean).join(' · '))),
-    toolCalls.map(call => toolCall({name: call.name, arguments: JSON.stringify(call.arguments)}, h('pre', {tabindex: 0}, call.result ?? pretty(call.arguments)))),
+    toolCalls.map(call => toolCall({name: call.name, arguments: JSON.stringify(call.arguments), outcome: call.outcome}, h('pre', {tabindex: 0}, call.result ?? pretty(call.arguments)))),
     answer === undefined ? h('p', {class: 'muted'}, fallback) : showMarkdown(h('div', {class: 'message assistant'}), answer));
   return h('article', {class: 'panel stack'},
     h('div', {class: 'row'}, state(outcome), conversation ? workflowLink(conversation, id) : id,

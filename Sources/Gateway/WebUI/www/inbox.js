@@ -4,10 +4,12 @@ import {schemaForm} from './form.js';
 import {messageList} from './messages.js';
 import {showNotifications} from './session.js';
 
+const answerNames = {approve: 'Approved', reject: 'Rejected', happened: 'Marked as done', retry: 'Sent again', failed: 'Marked as failed'};
+
 /// Lists the decisions that were made before a workflow was reset or forked.
 export function pastDecisions(decisions) {
   return decisions?.length > 0 && h('ul', {'aria-label': 'Earlier decisions'}, decisions.map(past =>
-    h('li', {}, h('strong', {}, past.decision === 'approve' ? 'Approved earlier' : 'Rejected earlier'),
+    h('li', {}, h('strong', {}, `${answerNames[past.resolution ?? past.decision]} earlier`),
       past.timedOut ? ' at the timeout' : past.decidedBy && ` by ${past.decidedBy}`, `, ${ago(past.decidedAt)}: ${past.title} `,
       h('code', {}, past.edited ?? past.details), past.note && ` Note: ${past.note}`)));
 }
@@ -46,22 +48,42 @@ function editor(request) {
   return {element, edited: () => form.isChanged() ? JSON.stringify(form.read()) : undefined};
 }
 
-/// Creates the form that approves or rejects an approval request. If it was already decided, the error names the
-/// approver.
+/// Creates the details and the buttons of a request for an approval.
+function approvalControls(request, submit) {
+  const {element, edited} = editor(request);
+  const decide = decision => () => submit({decision, edited: decision === 'approve' || !request.tool ? edited() : undefined});
+  return {details: element, buttons: [
+    action('Approve', decide('approve'), {class: 'approve', 'data-key': `approve ${request.id}`}),
+    action('Reject', decide('reject'), {class: 'danger', 'data-key': `reject ${request.id}`}),
+  ]};
+}
+
+/// Creates the details and the buttons of a request about a call whose outcome is unknown.
+function resolutionControls(request, submit) {
+  const button = (label, resolution, attributes) =>
+    action(label, () => submit({resolution}), {...attributes, 'data-key': `${resolution} ${request.id}`});
+  return {
+    details: [h('pre', {tabindex: 0, 'aria-label': 'Arguments'}, request.details), h('p', {class: 'failed'}, `Error: ${request.error}`)],
+    buttons: [
+      button('It happened', 'happened', {class: 'approve', title: 'The call took effect. It does not run again.'}),
+      button('Run it again', 'retry', {title: 'The call had no effect. The tool runs again.'}),
+      button('It failed', 'failed', {class: 'danger', title: 'The call had no effect. The model is told that it failed.'}),
+    ],
+  };
+}
+
+/// Creates the form that answers a request. If it was already decided, the error names the approver.
 export function approvalForm(request, after) {
   const note = withDraft(h('input', {placeholder: 'Optional note', 'aria-label': 'Note', 'data-key': `note ${request.id}`}));
-  const {element, edited} = editor(request);
-  const decide = decision => async () => {
-    const body = {decision, note: note.value || undefined, edited: decision === 'approve' || !request.tool ? edited() : undefined};
-    await api(`/v1/approvals/${encodeURIComponent(request.id)}`, {method: 'POST', body});
+  const submit = async answer => {
+    await api(`/v1/approvals/${encodeURIComponent(request.id)}`, {method: 'POST', body: {...answer, note: note.value || undefined}});
     // Ignore errors, because the user may have left the view.
     await after().catch(() => {});
   };
+  const {details, buttons} = (request.kind === 'unknownOutcome' ? resolutionControls : approvalControls)(request, submit);
   return h('div', {class: 'stack approval'}, h('p', {}, h('strong', {}, request.title)),
     facts({Requester: request.requester ?? 'anonymous', Approvers: request.approvers || 'anyone', Requested: ago(request.since), Expires: ago(request.deadline)}),
-    pastDecisions(request.pastDecisions), element,
-    h('div', {class: 'row'}, action('Approve', decide('approve'), {class: 'approve', 'data-key': `approve ${request.id}`}),
-      action('Reject', decide('reject'), {class: 'danger', 'data-key': `reject ${request.id}`}), note));
+    pastDecisions(request.pastDecisions), details, h('div', {class: 'row'}, buttons, note));
 }
 
 /// Creates the section with the last messages before a tool call. It loads them when it is first opened.

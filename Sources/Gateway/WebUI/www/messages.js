@@ -1,5 +1,5 @@
 // The elements of a conversation's messages, for the chat, the run inspector and approval requests.
-import {action, api, download, h, prettyText, tenantPrefix} from './base.js';
+import {action, api, download, h, prettyText, state, tenantPrefix} from './base.js';
 import {showMarkdown} from './markdown.js';
 
 const previewTypes = /^image\/(png|jpeg|gif|webp)$/;
@@ -14,8 +14,19 @@ export function showText(element, {role, content}) {
 
 export const reasoning = text => h('details', {class: 'reasoning'}, h('summary', {}, 'Reasoning'), h('p', {}, text));
 
+/// Creates the element of a tool call. `result` is the element that shows its result.
 export function toolCall(call, result) {
-  return h('details', {class: 'call'}, h('summary', {}, h('strong', {}, call.name), ' ', call.arguments), result);
+  return h('details', {class: 'call'},
+    h('summary', {}, h('span', {class: 'outcome'}, outcomeLabel(call.outcome)), h('strong', {}, call.name), ' ', call.arguments), result);
+}
+
+/// Only an outcome other than success needs the reader's attention.
+const outcomeLabel = outcome => outcome && outcome !== 'succeeded' ? [state(outcome), ' '] : [];
+
+/// Shows the result and the outcome of a call in the element that was passed to `toolCall`.
+export function showToolResult(element, text, outcome) {
+  element.replaceChildren(text);
+  element.parentElement.querySelector('.outcome').replaceChildren(...outcomeLabel(outcome));
 }
 
 /// Creates the list of an answer's citations. Sources come from documents and tools, so they are not links.
@@ -47,7 +58,10 @@ export function attachments({role, attachments: files}, conversation) {
 export function messageList(messages, conversation) {
   const results = new Map();
   return messages.map(message => {
-    if (message.role === 'tool') return results.get(message.toolCallId)?.replaceChildren(prettyText(message.content));
+    if (message.role === 'tool') {
+      const result = results.get(message.toolCallId);
+      return result && showToolResult(result, prettyText(message.content), message.outcome);
+    }
     return [
       message.name && h('p', {class: 'speaker'}, message.name), message.reasoning && reasoning(message.reasoning),
       message.content && showText(h('div'), message), message.attachments && attachments(message, conversation),
