@@ -48,7 +48,9 @@ package final class Restore {
             throw OrchestraError(
                 .badConfiguration,
                 "The backup has data format \(summary.version), but this version of Orchestra has format \(CompatibilityVersion.current).",
-                nextStep: "Restore it with the version that wrote it, and then upgrade.")
+                nextStep: summary.version < CompatibilityVersion.firstRelease
+                    ? "A development version has written it, so only that version can restore it."
+                    : "Restore it with the version that wrote it, and then upgrade.")
         }
         return summary
     }

@@ -99,7 +99,8 @@ package enum ClusterMark {
         }
         guard !heartbeats.isEmpty else { return own }
         guard
-            let newest = heartbeats.compactMap({ version(newestHeader, of: $0) }).max()
+            let newest = heartbeats.compactMap({ version(newestHeader, of: $0) }).max(),
+            newest >= CompatibilityVersion.firstRelease
         else {
             throw OrchestraError(
                 .badConfiguration, "\(topics) have the data format of a development version.",

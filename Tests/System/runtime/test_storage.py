@@ -329,12 +329,12 @@ class TestUpgrade:
 
     def test_adjacent_versions_run_together_and_others_refuse(self, cluster):
         ids = [start(cluster, f"w{number}", attributes={}, waits=True) for number in range(20)]
-        self.assert_refuses(cluster, version=3, name="skipper", reason="format 2 first")
-        newer = self.launch(cluster, 2, "newer")
+        self.assert_refuses(cluster, version=5, name="skipper", reason="format 4 first")
+        newer = self.launch(cluster, 4, "newer")
         eventually("the newer silo serves", lambda: "newer" in str(cluster.get("/v1/cluster/placement")))
         cluster.command("workflow", "batch", "signal", "--signal", "go", "--value", "on", "--all")
         assert {cluster.get(f"/v1/workflows/{id}?wait=30s")["result"]["output"] for id in ids} == {"on 0"}
-        self.assert_refuses(cluster, version=3, name="early", reason="silo-1 still runs")
+        self.assert_refuses(cluster, version=5, name="early", reason="silo-1 still runs")
         assert "early" not in str(cluster.get("/v1/cluster/placement"))
         # A rollback by one version reads what the newer one wrote.
         newer.terminate()
@@ -359,6 +359,11 @@ class TestRecordedBackups:
         self.say(cluster, "chat", "personal", 'use remember {"text": "The code word is oboe."}')
         self.say(cluster, "paid", "clerk", "raise paid 5")
         cluster.command("backup", str(file))
+
+    def test_backup_of_a_development_version_is_refused(self, tmp_path):
+        file = self.folder / "refused/format-1.backup"
+        status, output = run("restore", str(file), "--data-dir", str(tmp_path))
+        assert status != 0 and "data format 1" in output, output
 
     def test_recorded_work_continues(self, clusters):
         if name := os.environ.get("RECORD_BACKUP"):

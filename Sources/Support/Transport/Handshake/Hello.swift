@@ -35,7 +35,7 @@ package enum ConnectionPurpose: UInt8, Sendable, Hashable, CaseIterable, CustomS
 package struct Hello: Sendable, Hashable {
     /// The protocol versions that this build supports. The ranges of adjacent releases overlap.
     package static var supportedVersions: ClosedRange<UInt16> {
-        UInt16(max(CompatibilityVersion.current - 1, 1))...UInt16(CompatibilityVersion.current)
+        UInt16(CompatibilityVersion.oldestSupported)...UInt16(CompatibilityVersion.current)
     }
     package static let nonceLength = 32
     private static let magic: UInt32 = 0x4F52_4348

@@ -111,8 +111,8 @@ import Testing
         try await body(folder.path)
     }
 
-    @Test func rejectsDataOfDevelopmentVersion() async throws {
-        try await withData(of: "0.1.0-60277c2") { folder in
+    @Test(arguments: ["0.1.0-60277c2", "format-1"]) func rejectsDataOfDevelopmentVersion(version: String) async throws {
+        try await withData(of: version) { folder in
             try await LocalCluster.run(directory: folder) { cluster in
                 let silo = try silo(cluster, generation: 2, after: .seconds(60))
                 let refusal = await #expect(throws: OrchestraError.self) { try await silo.run() }
@@ -122,7 +122,7 @@ import Testing
         }
     }
 
-    @Test(arguments: ["format-1"]) func recordedWorkContinues(version: String) async throws {
+    @Test(arguments: ["format-3"]) func recordedWorkContinues(version: String) async throws {
         try await withData(of: version) { folder in
             try await LocalCluster.run(directory: folder) { cluster in
                 try await cluster.serve(silo(cluster, generation: 2, after: .seconds(60))) { silo in

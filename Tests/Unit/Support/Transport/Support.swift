@@ -135,11 +135,13 @@ final class RawPeer: Sendable {
     }
 
     /// Sends the dialer's entire handshake. Without a cluster secret, it does not depend on the server's response.
-    func sendHandshake(clusterName: String = "orchestra", versions: ClosedRange<UInt16> = 1...1) {
+    func sendHandshake(clusterName: String = "orchestra", versions: ClosedRange<UInt16> = Hello.supportedVersions) {
         send(RawPeer.hello(clusterName: clusterName, versions: versions))
     }
 
-    static func hello(clusterName: String = "orchestra", versions: ClosedRange<UInt16> = 1...1) -> ByteBuffer {
+    static func hello(clusterName: String = "orchestra", versions: ClosedRange<UInt16> = Hello.supportedVersions)
+        -> ByteBuffer
+    {
         var bytes = ByteBuffer()
         // Use a unique node ID, because each node can have only one call connection.
         let identity = NodeIdentity(
