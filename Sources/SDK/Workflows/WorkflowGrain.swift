@@ -436,11 +436,14 @@ public struct WorkflowGrain: Grain {
 
     private var listing: GrainListing? {
         guard !state.workflow.isEmpty, !isInternal else { return nil }
+        var attributes = state.searchAttributes
+        if pendingSteps.contains(where: { $0.kind == .approval }) {
+            attributes.merge(ApprovalRequest.listingAttributes) { _, builtIn in builtIn }
+        }
         return GrainListing(
             name: state.workflow, status: WorkflowSnapshot.Status(state).rawValue,
             at: state.acceptedAt,
-            awaitsApproval: pendingSteps.contains { $0.kind == .approval },
-            owner: state.ownerId, attributes: state.searchAttributes)
+            owner: state.ownerId, attributes: attributes)
     }
 
     private mutating func grainDidReply(_ answer: CommandReply, _ turn: inout Turn) async throws {

@@ -91,6 +91,9 @@ public struct ApprovalRequest: Codable, Sendable, Hashable {
         deadline = waiting.dueAt
     }
 
+    /// The attributes that a workflow's listing has while a request is pending. Applications cannot set this name.
+    static let listingAttributes = ["$awaitsApproval": "true"]
+
     /// Splits the id of a request into the workflow's id and the step's number.
     ///
     /// - Throws: ``OrchestraError`` with `notFound` for a text that is not such an id.
@@ -196,7 +199,7 @@ extension OrchestraClient {
         // A caller without groups matches no request, so the scan is skipped.
         if groups?.isEmpty == true { return ApprovalRequestList(requests: [], next: nil, isIncomplete: false) }
         var wanted = GrainSearch(WorkflowGrain.type, query: GetPendingApprovals.name, limit: limit)
-        wanted.awaitsApproval = true
+        wanted.attributes = ApprovalRequest.listingAttributes
         wanted.isOldestFirst = true
         let end = clock.now + timeout
         var found = ApprovalRequestList(requests: [], next: after, isIncomplete: false)

@@ -100,18 +100,17 @@ struct GrainWriter {
         let attributes = listing?.attributes ?? [:]
         let time = listing?.at.millisecondsSinceEpoch
         let value = record?.value
-        let awaitsApproval = listing?.awaitsApproval == true
         let hasAttributes = !attributes.isEmpty
         try database.run(
             """
             REPLACE INTO grains VALUES (
                 ?, ?, CAST(? AS TEXT), CAST(? AS TEXT), ?, ?, ?, CAST(? AS TEXT), ?,
-                CAST(? AS TEXT), CAST(? AS TEXT), CAST(? AS TEXT), ?, ?, ?, ?, ?)
+                CAST(? AS TEXT), CAST(? AS TEXT), CAST(? AS TEXT), ?, ?, ?, ?)
             """,
             [
                 old?.number, id.storedKey, id.type.name.sqlText, tenant.name.sqlText, row.hasOrphans, row.wake, row.due,
                 row.lists.sqlText, row.size, listing?.name.sqlText, listing?.status.sqlText, listing?.owner?.sqlText,
-                time, awaitsApproval, hasAttributes, value?.checksum, value?.blob,
+                time, hasAttributes, value?.checksum, value?.blob,
             ])
         let number = database.lastInsertedRowID
         try deleteAttributes()

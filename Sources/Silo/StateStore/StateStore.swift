@@ -9,7 +9,7 @@ import OrchestraSQLite
 /// which is verified when the value is read. The methods block, and only one thread may use a store at a time.
 package final class StateStore {
     /// The version of the tables. A store with another version is discarded.
-    private static let formatVersion = 1
+    private static let formatVersion = 2
 
     private static let schema = """
         CREATE TABLE checkpoint (identity TEXT, next INT, complete_at INT, required_sequence INT);
@@ -17,7 +17,7 @@ package final class StateStore {
         CREATE TABLE own (key BLOB PRIMARY KEY, position INT, checksum INT, value BLOB);
         CREATE TABLE grains (
             id INTEGER PRIMARY KEY, key BLOB UNIQUE, type TEXT, tenant TEXT, has_orphans INT, wake INT, due INT,
-            lists TEXT, size INT, name TEXT, status TEXT, owner TEXT, at INT, awaits_approval INT, has_attributes INT,
+            lists TEXT, size INT, name TEXT, status TEXT, owner TEXT, at INT, has_attributes INT,
             checksum INT, value BLOB);
         CREATE TABLE attributes (grain INT, name TEXT, value TEXT, at INT, PRIMARY KEY (grain, name)) WITHOUT ROWID;
         CREATE INDEX by_attribute ON attributes (name, value, at);
@@ -29,7 +29,6 @@ package final class StateStore {
         CREATE INDEX by_status ON grains (status, at, name) WHERE status IS NOT NULL;
         CREATE INDEX by_owner ON grains (owner, at) WHERE owner IS NOT NULL;
         CREATE INDEX by_tenant ON grains (tenant, at) WHERE tenant <> '' AND at IS NOT NULL;
-        CREATE INDEX by_approval ON grains (at) WHERE awaits_approval = 1;
         PRAGMA user_version = \(formatVersion);
         """
 
@@ -264,7 +263,6 @@ package final class StateStore {
             conditions.append("g.\(column) = CAST(? AS TEXT)")
             values += [value.sqlText]
         }
-        if filter.awaitsApproval { conditions.append("awaits_approval = 1") }
         if filter.tenant ?? .none != .none { conditions.append("tenant <> ''") }
         let tables =
             grainIndex.map { "grains g INDEXED BY \($0)" }
@@ -287,12 +285,12 @@ package final class StateStore {
         // Most workflows are completed, so that status is the least selective filter.
         let isCompleted = filter.status == "completed"
         let indexes = [
-            ("by_approval", filter.awaitsApproval), ("by_owner", filter.owner != nil),
+            ("by_owner", filter.owner != nil),
             ("by_status", filter.status != nil && !isCompleted), ("by_tenant", filter.tenant ?? .none != .none),
             ("by_name", filter.name != nil), ("by_status", isCompleted),
         ]
         let index = indexes.first(where: \.1)?.0 ?? "by_time"
-        guard !filter.attributes.isEmpty, !filter.awaitsApproval else { return (Array(filter.attributes), index) }
+        guard !filter.attributes.isEmpty else { return (Array(filter.attributes), index) }
         var counted: [(count: Int64, key: String, value: String)] = []
         for (key, value) in filter.attributes {
             let count = try estimate("attributes WHERE \(StateStore.attributeCondition)", [key.sqlText, value.sqlText])

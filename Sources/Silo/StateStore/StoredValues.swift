@@ -37,18 +37,16 @@ package struct Listing: Sendable {
     package var status: String
     package var owner: String?
     package var at: Timestamp
-    package var awaitsApproval: Bool
     package var attributes: [String: String]
 
     package init(
-        name: String, status: String, owner: String?, at: Timestamp, awaitsApproval: Bool, attributes: [String: String]
+        name: String, status: String, owner: String?, at: Timestamp, attributes: [String: String]
     ) {
         self.attributes = attributes
         self.name = name
         self.status = status
         self.owner = owner
         self.at = at
-        self.awaitsApproval = awaitsApproval
     }
 }
 
@@ -147,7 +145,6 @@ package struct ListingFilter: Sendable {
     package var name: String?
     package var status: String?
     package var owner: String?
-    package var awaitsApproval = false
     package var attributes: [String: String] = [:]
     package var earliest = Timestamp(millisecondsSinceEpoch: .min)
     package var latest = Timestamp(millisecondsSinceEpoch: .max)

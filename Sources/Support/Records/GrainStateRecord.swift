@@ -39,7 +39,6 @@ package struct GrainStateRecord: AvroRecord {
                 {"name": "name", "type": "string"},
                 {"name": "status", "type": "string"},
                 {"name": "at", "type": {"type": "long", "logicalType": "timestamp-millis"}, "doc": "The start time, by which search results are sorted."},
-                {"name": "awaitsApproval", "type": "boolean", "doc": "Whether the grain is waiting for a person."},
                 {"name": "owner", "type": ["null", "string"], "default": null, "doc": "The owner id of the user who started the workflow."},
                 {"name": "attributes", "type": {"type": "map", "values": "string"}, "default": {}, "doc": "The workflow's search attributes."}
               ]}], "default": null, "doc": "The metadata by which searches find the grain, or null to exclude it from searches."}
@@ -249,8 +248,6 @@ package struct GrainListing: AvroSerializable {
     package var status: String
     /// The start time, by which search results are sorted.
     package var at: Timestamp
-    /// Whether the grain is waiting for a person.
-    package var awaitsApproval: Bool
     /// The owner id of the user who started the workflow.
     package var owner: String?
     /// The workflow's search attributes.
@@ -260,14 +257,12 @@ package struct GrainListing: AvroSerializable {
         name: String,
         status: String,
         at: Timestamp,
-        awaitsApproval: Bool,
         owner: String? = nil,
         attributes: [String: String] = [:]
     ) {
         self.name = name
         self.status = status
         self.at = at
-        self.awaitsApproval = awaitsApproval
         self.owner = owner
         self.attributes = attributes
     }
@@ -276,7 +271,6 @@ package struct GrainListing: AvroSerializable {
         name = try reader.readString()
         status = try reader.readString()
         at = try reader.readTimestamp()
-        awaitsApproval = try reader.readBoolean()
         owner = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
         attributes = try reader.readMap { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
     }
@@ -285,7 +279,6 @@ package struct GrainListing: AvroSerializable {
         writer.writeString(name)
         writer.writeString(status)
         writer.writeTimestamp(at)
-        writer.writeBoolean(awaitsApproval)
         writer.writeOptional(owner, nullBranch: 0) { writer, value in writer.writeString(value) }
         writer.writeMap(attributes) { writer, value in writer.writeString(value) }
     }
@@ -294,7 +287,6 @@ package struct GrainListing: AvroSerializable {
         name = try value.field("name") { value throws(AvroError) in try value.stringValue() }
         status = try value.field("status") { value throws(AvroError) in try value.stringValue() }
         at = try value.field("at") { value throws(AvroError) in try value.timestampValue() }
-        awaitsApproval = try value.field("awaitsApproval") { value throws(AvroError) in try value.booleanValue() }
         owner = try value.field("owner") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
         attributes = try value.field("attributes") { value throws(AvroError) in try value.mapValue { value throws(AvroError) in try value.stringValue() } }
     }

@@ -17,7 +17,7 @@ extension GrainListing {
     ///   - owner: The owner id of the user whose data the grain has, if there is only one.
     ///   - time: The time by which searches order the grain.
     package static func erasable(owner: String? = nil, at time: Timestamp) -> GrainListing {
-        GrainListing(name: "", status: "", at: time, awaitsApproval: false, owner: owner)
+        GrainListing(name: "", status: "", at: time, owner: owner)
     }
 }
 

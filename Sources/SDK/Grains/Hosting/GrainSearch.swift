@@ -20,8 +20,6 @@ package struct GrainSearch: Sendable, Equatable, Codable {
     package var name: String?
     /// The statuses to match. An empty array matches any status.
     package var statuses: [String] = []
-    /// Whether to match only grains that are waiting for a person.
-    package var awaitsApproval = false
     /// Whether to sort the oldest grains first instead of the newest.
     package var isOldestFirst = false
     package var since: Timestamp?

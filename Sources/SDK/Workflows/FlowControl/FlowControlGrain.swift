@@ -176,8 +176,7 @@ struct FlowControlGrain: Grain {
     private var listing: GrainListing? {
         guard isVisible else { return nil }
         return GrainListing(
-            name: state.workflow, status: "", at: Timestamp(millisecondsSinceEpoch: state.createdAt),
-            awaitsApproval: false)
+            name: state.workflow, status: "", at: Timestamp(millisecondsSinceEpoch: state.createdAt))
     }
 
     private func description(_ elements: [Bytes]) throws -> FlowControlQueue? {

@@ -7,7 +7,6 @@ extension GrainSearch {
     private func matches(_ listing: GrainListing) -> Bool {
         (name == nil || name == listing.name) && (statuses.isEmpty || statuses.contains(listing.status))
             && (owners.isEmpty || owners.contains { $0 == listing.owner })
-            && (!awaitsApproval || listing.awaitsApproval)
             && (since.map { $0 <= listing.at } ?? true) && (until.map { listing.at < $0 } ?? true)
             && attributes.allSatisfy { listing.attributes[$0.key]?.hasSameBytes(as: $0.value) == true }
     }
@@ -57,7 +56,6 @@ extension GrainSearch {
         filter.tenant = tenant
         filter.name = name
         filter.attributes = attributes
-        filter.awaitsApproval = awaitsApproval
         filter.isOldestFirst = isOldestFirst
         filter.earliest = max(since ?? filter.earliest, isOldestFirst ? after?.at ?? filter.earliest : filter.earliest)
         if !isOldestFirst, let after { filter.latest = after.at }

@@ -85,7 +85,7 @@ extension ChangelogChange {
         }
         let listing = record.listing.map {
             Listing(
-                name: $0.name, status: $0.status, owner: $0.owner, at: $0.at, awaitsApproval: $0.awaitsApproval,
+                name: $0.name, status: $0.status, owner: $0.owner, at: $0.at,
                 attributes: $0.attributes)
         }
         return .put(

@@ -84,7 +84,7 @@ import Testing
         let store = try open()
         func tagged(_ attributes: [String: String], at milliseconds: Int64) -> GrainWrite {
             let listing = Listing(
-                name: "Order", status: "running", owner: nil, at: time(milliseconds), awaitsApproval: false,
+                name: "Order", status: "running", owner: nil, at: time(milliseconds),
                 attributes: attributes)
             return put("", listing: listing)
         }
@@ -112,7 +112,7 @@ import Testing
         let store = try open()
         for other in ["", "ann", "ann\0", "ann\0a"] {
             let listing = Listing(
-                name: "Order", status: "running", owner: other, at: time(1), awaitsApproval: false,
+                name: "Order", status: "running", owner: other, at: time(1),
                 attributes: ["buyer": other])
             try write(["length-\(other.count)": put("", listing: listing)], to: store)
         }
@@ -143,7 +143,7 @@ import Testing
         let grains = (0..<30).map { number in
             let listing = Listing(
                 name: number == 4 ? "Audit" : "Order", status: number < 3 ? "failed" : "completed",
-                owner: number == 6 ? "ada" : "bob", at: time(Int64(number)), awaitsApproval: false,
+                owner: number == 6 ? "ada" : "bob", at: time(Int64(number)),
                 attributes: ["region": "r\(number % 2)", "customer": "c\(number % 15)"])
             return ("\(number)", put("", listing: listing))
         }
