@@ -27,6 +27,7 @@ let nioEmbedded = Target.Dependency.product(name: "NIOEmbedded", package: "swift
 let nioHTTP1 = Target.Dependency.product(name: "NIOHTTP1", package: "swift-nio")
 let nioWebSocket = Target.Dependency.product(name: "NIOWebSocket", package: "swift-nio")
 let nioPosix = Target.Dependency.product(name: "NIOPosix", package: "swift-nio")
+let serviceContext = Target.Dependency.product(name: "ServiceContextModule", package: "swift-service-context")
 let subprocess = Target.Dependency.product(name: "Subprocess", package: "swift-subprocess")
 let systemPackage = Target.Dependency.product(name: "SystemPackage", package: "swift-system")
 let tracing = Target.Dependency.product(name: "Tracing", package: "swift-distributed-tracing")
@@ -91,6 +92,7 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
         .package(url: "https://github.com/apple/swift-metrics", from: "2.13.0"),
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
+        .package(url: "https://github.com/apple/swift-service-context", from: "1.5.1"),
         .package(url: "https://github.com/apple/swift-system", from: "1.5.0"),
         .package(url: "https://github.com/groue/GRDB.swift", from: "7.10.0"),
         .package(url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1", traits: ["FullFoundation"]),
@@ -135,18 +137,20 @@ let package = Package(
             "Workflows",
             [
                 "OrchestraAvro", "OrchestraCore", "OrchestraGrains", "OrchestraRecords",
-                crypto, deque, logging,
+                crypto, deque, logging, serviceContext,
             ], path: "Sources/SDK/Workflows"),
         module(
             "Models", ["OrchestraCore", "OrchestraHTTPClient", "OrchestraSummarizer"], path: "Sources/Agents/Models"),
         module(
-            "Kernel", ["OrchestraCore", "OrchestraModels", "OrchestraSummarizer", logging, metrics, tracing],
+            "Kernel",
+            ["OrchestraCore", "OrchestraModels", "OrchestraSummarizer", logging, metrics, serviceContext, tracing],
             path: "Sources/Agents/Kernel"),
         module(
             "Agents",
             [
                 "OrchestraCore", "OrchestraGrains", "OrchestraHTTPClient", "OrchestraKernel", "OrchestraModels",
-                "OrchestraRecords", "OrchestraSummarizer", "OrchestraWorkflows", crypto, logging, subprocess, tracing,
+                "OrchestraRecords", "OrchestraSummarizer", "OrchestraWorkflows", crypto, logging, serviceContext,
+                subprocess, tracing,
             ], path: "Sources/Agents", exclude: ["Kernel", "Models", "Worker"]),
         module(
             "Worker",
@@ -165,7 +169,7 @@ let package = Package(
             "Knowledge",
             [
                 "OrchestraAgents", "OrchestraCore", "OrchestraGrains", "OrchestraKernel", "OrchestraModels",
-                "OrchestraRecords", "OrchestraWorkflows", logging,
+                "OrchestraRecords", "OrchestraWorkflows", logging, serviceContext,
             ], path: "Sources/Features/Knowledge"),
         // Teams have no package access, so they can use only the API that applications have.
         .target(

@@ -3,6 +3,7 @@ import OrchestraGrains
 import OrchestraKernel
 import OrchestraModels
 import OrchestraWorkflows
+import ServiceContextModule
 
 /// The steps with which a conversation answers one message: model requests, middleware, compaction and tool calls.
 struct ConversationTurn {
@@ -170,10 +171,12 @@ struct ConversationTurn {
         let state = WorkflowAnswer(
             origin: conversation.origin ?? Origin(), limits: conversation.limits?.remaining(after: usage))
         defer { usage = usage + state.usage }
+        var services = ServiceContext.topLevel
+        services.answer = state
         let text: String
         do {
             text = try await context.runInline(
-                call.name, version: call.version, Payload(text: call.input, isJSON: true), host: state
+                call.name, version: call.version, Payload(text: call.input, isJSON: true), services: services
             ).text
         } catch let error as OrchestraError {
             throw OrchestraError(

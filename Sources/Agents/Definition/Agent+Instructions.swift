@@ -1,5 +1,5 @@
 public import OrchestraCore
-public import OrchestraGrains
+import OrchestraGrains
 public import OrchestraKernel
 public import OrchestraModels
 
@@ -120,9 +120,4 @@ extension Agent {
 
     /// The models that the agent names, including its fallbacks.
     package var modelReferences: [String] { runner.map { [$0.settings.model].compactMap(\.self) + $0.fallbacks } ?? [] }
-}
-
-extension MiddlewareContext {
-    /// A client that acts as ``caller`` and is restricted to the conversation's tenant.
-    public var cluster: OrchestraClient { kernel.cluster as? OrchestraClient ?? .unconnected }
 }

@@ -2,7 +2,7 @@ public import OrchestraCore
 public import OrchestraGrains
 public import OrchestraKernel
 import OrchestraModels
-public import OrchestraWorkflows
+import OrchestraWorkflows
 
 /// A participant in workflows and conversations that receives text and answers with text.
 ///
@@ -133,7 +133,7 @@ public struct AgentContext: Sendable {
         kernel.usageLimiter.cluster = cluster
         kernel.usageLimiter.tenant = Tenant(owning: workflowID)
         kernel.caller = self.caller
-        kernel.cluster = self.cluster
+        kernel.services.cluster = self.cluster
         kernel.loadBlob = { [blobs = self.cluster.blobs] id, limit in
             do throws(OrchestraError) {
                 return try await blobs.info(of: id).size <= limit ? blobs.read(id) : nil
@@ -160,9 +160,4 @@ public struct AgentContext: Sendable {
 
     /// The function calls and the model that have been recorded so far.
     package var report: AgentReport { recorder.report }
-}
-
-extension ActivityContext {
-    /// The worker's prompts, functions and model. Its deadline is the step's deadline.
-    public var kernel: Kernel { (worker as? AgentContext)?.kernel ?? Kernel() }
 }

@@ -85,7 +85,7 @@ final class WorkflowAnswer: Sendable {
 
 extension WorkflowContext {
     /// The answer that this workflow produces, or `nil` if it does not run as an agent.
-    var answering: WorkflowAnswer? { host as? WorkflowAnswer }
+    var answering: WorkflowAnswer? { hostServices?.answer }
 }
 
 extension ModelContext {

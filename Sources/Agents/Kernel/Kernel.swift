@@ -1,6 +1,7 @@
 public import Logging
 package import OrchestraCore
 public import OrchestraModels
+package import ServiceContextModule
 
 /// A collection of functions and prompts, together with the model that runs the prompts. It corresponds to the kernel
 /// of Semantic Kernel.
@@ -41,10 +42,8 @@ public struct Kernel: Sendable {
     package var loadBlob: BlobLoader?
     /// The identity on whose behalf the task runs.
     package var caller = Caller.anonymous
-    /// The worker's client for the task. This module does not know its type.
-    package var cluster: (any Sendable)?
-    /// The worker's access to memory and knowledge. This module does not know its type.
-    package var retrieval: (any Sendable)?
+    /// The services that higher modules provide, such as the task's client and the worker's vector store.
+    package var services = ServiceContext.topLevel
     /// The name under which the embedding model is configured, which can have its own price.
     package var embeddingReference: String?
     /// Applies budgets and rate limits before each model request.

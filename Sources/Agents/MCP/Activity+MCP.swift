@@ -22,7 +22,7 @@ extension Activity {
     ///     `agent.concurrency`, or else 256.
     public init(_ name: String, server: String, tool: String, pool: AgentPool = .default, concurrency: Int? = nil) {
         self.init(name, pool: pool, concurrency: concurrency) { (input: Input, context) -> Output in
-            guard let servers = (context.worker as? AgentContext)?.servers else {
+            guard let servers = context.services.task?.servers else {
                 throw OrchestraError(
                     .badConfiguration, "The activity \"\(name)\" calls an MCP server, and a test cluster has none.",
                     nextStep: "Pass an activity with the same name and a closure to the test cluster.")

@@ -1,6 +1,7 @@
 package import OrchestraCore
 import OrchestraGrains
 package import OrchestraWorkflows
+import ServiceContextModule
 
 /// The code that a worker runs for the tasks that are addressed to one name.
 ///
@@ -38,9 +39,11 @@ package struct TaskHandler: Sendable {
         let definition = activity.definition
         self.init(definition.name, source: .activity, pool: definition.pool, concurrency: definition.concurrency)
         handle(.activity) { task in
+            var services = ServiceContext.topLevel
+            services.task = task
             let context = ActivityContext(
                 idempotencyKey: task.taskID, workflowID: task.workflowID, attempt: task.attempt,
-                deadline: task.deadline, caller: task.caller, cluster: task.cluster, worker: task)
+                deadline: task.deadline, caller: task.caller, cluster: task.cluster, services: services)
             return try await definition.run(task.input, context)
         }
     }

@@ -3,6 +3,7 @@ import OrchestraCore
 import OrchestraGrains
 package import OrchestraKernel
 import OrchestraWorkflows
+import ServiceContextModule
 
 extension Application {
     /// The built-in feature that provides memory and knowledge.
@@ -35,10 +36,12 @@ struct Retrieval: Sendable {
 }
 
 extension Kernel {
+    private enum RetrievalKey: ServiceContextKey { typealias Value = Retrieval }
+
     /// Gives the kernel a vector store, or the embedded store if `store` is `nil`.
     package mutating func use(_ store: (any VectorStore)?) {
-        retrieval = Retrieval(store: store ?? EmbeddedVectorStore())
+        services[RetrievalKey.self] = Retrieval(store: store ?? EmbeddedVectorStore())
     }
 
-    var retrievalServices: Retrieval { retrieval as? Retrieval ?? Retrieval(store: EmbeddedVectorStore()) }
+    var retrievalServices: Retrieval { services[RetrievalKey.self] ?? Retrieval(store: EmbeddedVectorStore()) }
 }

@@ -1,6 +1,7 @@
 public import OrchestraCore
 public import OrchestraGrains
 import OrchestraRecords
+package import ServiceContextModule
 
 /// A typed function that a workflow runs on a worker. Use activities for I/O and all other nondeterministic work.
 ///
@@ -92,12 +93,12 @@ public struct ActivityContext: Sendable {
     public let caller: Caller
     /// A client that acts as ``caller`` and is restricted to the workflow's tenant.
     public let cluster: OrchestraClient
-    /// The worker's context for the same task.
-    package let worker: any Sendable
+    /// The services that the worker provides, such as its kernel.
+    package let services: ServiceContext
 
     package init(
         idempotencyKey: String, workflowID: String, attempt: Int, deadline: ContinuousClock.Instant, caller: Caller,
-        cluster: OrchestraClient, worker: any Sendable
+        cluster: OrchestraClient, services: ServiceContext
     ) {
         self.idempotencyKey = idempotencyKey
         self.workflowID = workflowID
@@ -105,7 +106,7 @@ public struct ActivityContext: Sendable {
         self.deadline = deadline
         self.caller = caller
         self.cluster = cluster
-        self.worker = worker
+        self.services = services
     }
 }
 

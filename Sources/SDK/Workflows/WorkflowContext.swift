@@ -2,6 +2,7 @@ public import Logging
 public import OrchestraCore
 import OrchestraGrains
 import OrchestraRecords
+package import ServiceContextModule
 
 /// The interface through which a ``Workflow`` runs activities, waits, and performs all other side effects.
 ///
@@ -24,8 +25,8 @@ import OrchestraRecords
 /// steps to compensate.
 public struct WorkflowContext: Sendable {
     let run: WorkflowRun
-    /// The state of the workflow that runs this function inline, or `nil` if the function is the workflow's own.
-    package private(set) var host: (any Sendable)?
+    /// The services of the workflow that runs this function inline, or `nil` if the function is the workflow's own.
+    package private(set) var hostServices: ServiceContext?
 
     init(run: WorkflowRun) { self.run = run }
 
@@ -255,9 +256,11 @@ public struct WorkflowContext: Sendable {
     ///
     /// If this silo lacks that version of the workflow, this workflow is suspended.
     ///
-    /// - Parameter host: The value of ``host`` in the other function's context.
+    /// - Parameter services: The value of ``hostServices`` in the other function's context.
     /// - Throws: The errors of the function's steps. An error of the application's own becomes `workflowFailed`.
-    package func runInline(_ name: String, version: Int, _ input: Payload, host: any Sendable) async throws -> Payload {
+    package func runInline(_ name: String, version: Int, _ input: Payload, services: ServiceContext) async throws
+        -> Payload
+    {
         let workflow: any Workflow
         do throws(OrchestraError) {
             workflow = try run.environment.function(name, version).decode(input)
@@ -265,7 +268,7 @@ public struct WorkflowContext: Sendable {
             throw run.suspend(for: error)
         }
         var context = self
-        context.host = host
+        context.hostServices = services
         func output(of workflow: some Workflow) async throws -> Payload { try Payload(await workflow.run(context)) }
         do {
             return try await output(of: workflow)
@@ -330,7 +333,7 @@ public struct WorkflowContext: Sendable {
     ///
     /// - Parameter workflow: The input of the new execution.
     public func continueAsNew(with workflow: some Workflow) async throws -> Never {
-        guard host == nil else {
+        guard hostServices == nil else {
             throw OrchestraError(
                 .invalidArgument, "The workflow of an agent cannot continue as new.",
                 nextStep: "Run the long part in a child workflow.")
