@@ -262,10 +262,10 @@ extension WorkflowContext {
     }
 }
 
-extension WorkflowGrain {
+extension WorkflowInstance {
     /// Releases the schedule's share of its tenant's quota when the schedule ends.
     func releaseScheduleQuota(_ turn: inout Turn) throws {
-        guard state.workflow == Schedule.name, Tenant(owning: turn.key) != .none else { return }
+        guard name == Schedule.name, Tenant(owning: turn.key) != .none else { return }
         try turn.tell(ScheduleRegistry.Release(id: turn.key), to: ScheduleRegistry.type, key: ScheduleRegistry.key)
     }
 }

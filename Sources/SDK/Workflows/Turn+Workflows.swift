@@ -37,7 +37,7 @@ extension Turn {
     mutating func startChild(_ workflow: String, _ input: Payload, step: Int) throws {
         let id = WorkflowGrain.child(of: key, step: step)
         let parent = "\(key)/\(step)"
-        try append("\(WorkflowGrain.type)/\(id)", to: WorkflowGrain.children)
+        try append("\(WorkflowGrain.type)/\(id)", to: WorkflowErasure.children)
         let event = WorkflowStartEvent(
             workflowId: id, workflow: workflow, input: input.text, acceptedAt: now, gateway: "",
             traceParent: traceParent(ofStep: parent), inputIsJSON: input.isJSON, parent: parent,

@@ -22,8 +22,8 @@ struct WorkflowDocument {
     /// Creates a document from a workflow's state and its encoded journal.
     init(snapshot: WorkflowSnapshot, state: WorkflowState, journal elements: [Bytes]) {
         self.snapshot = snapshot
-        requester = state.requester
-        pastDecisions = state.pastDecisions(in: elements)
+        requester = WorkflowAccess(state).requesterName
+        pastDecisions = ApprovalLedger(state).pastDecisions(in: elements)
         waiting = Dictionary(state.execution.pendingSteps.map { ($0.name, $0) }) { first, _ in first }
         var remainingBytes = WorkflowDocument.maximumOutput
         // The first entry is the run's input, which is not included.

@@ -292,7 +292,7 @@ extension GrainReference<WorkflowGrain> {
         // Entries before the last start entry belong to earlier executions.
         entries.removeFirst(entries.lastIndex { $0.input != nil } ?? 0)
         // An approval authorizes one execution, and the new workflow has no written entries yet.
-        let reusable = try WorkflowGrain.results(before: step, entries).filter {
+        let reusable = try InheritedResults.results(before: step, entries).filter {
             ![.approval, .entries].contains($0.request.kind)
         }
         let known = reusable.map { earlier in

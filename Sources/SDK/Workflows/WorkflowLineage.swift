@@ -1,6 +1,4 @@
-import OrchestraCore
 import OrchestraGrains
-import OrchestraRecords
 
 /// The query that tells a child workflow from another workflow that has a child's id.
 ///
@@ -18,12 +16,4 @@ package struct GetLineage: GrainQuery {
     }
 
     package init() {}
-}
-
-extension WorkflowGrain {
-    func lineage(_ context: QueryContext) throws -> GetLineage.Reply {
-        guard !isVacant else { return .vacant }
-        try authorize(context.caller, to: .read, context.grain.key)
-        return state.execution.parent == nil ? .independent : .child
-    }
 }

@@ -118,16 +118,6 @@ struct GetReplayOrigin: GrainQuery {
     }
 }
 
-extension GetReplayOrigin.Reply {
-    init(_ state: WorkflowState) {
-        let execution = state.execution
-        self.init(
-            version: Int(execution.version), firstEntry: Int(execution.firstEntry),
-            settledEvents: Int(execution.settledEvents), startedAt: state.startedAt,
-            continuations: Int(execution.continuations), owner: state.owner)
-    }
-}
-
 /// The data that is needed to replay a workflow's function.
 struct WorkflowJournal {
     private let origin: GetReplayOrigin.Reply

@@ -127,11 +127,16 @@ extension WorkflowSnapshot {
 
 extension WorkflowSnapshot.Status {
     init(_ state: WorkflowState) {
-        switch state.status {
-        case .running where state.execution.suspension != nil || state.execution.pause != nil: self = .suspended
         // The next check equals the start time only for a workflow that has not started yet.
-        case .running:
-            self = state.execution.stepCount == 0 && state.execution.checkAt == state.startedAt ? .scheduled : .running
+        self.init(
+            state.status, isSuspended: state.execution.suspension != nil || state.execution.pause != nil,
+            isScheduled: state.execution.stepCount == 0 && state.execution.checkAt == state.startedAt)
+    }
+
+    init(_ stored: WorkflowStatus, isSuspended: Bool, isScheduled: Bool) {
+        switch stored {
+        case .running where isSuspended: self = .suspended
+        case .running: self = isScheduled ? .scheduled : .running
         case .completed: self = .completed
         case .failed: self = .failed
         case .cancelled: self = .cancelled

@@ -50,7 +50,7 @@ import Testing
             inputs: inputs, now: .now, sequence: 1, calls: TurnCalls(handler: bench, now: { .now }))
         for _ in 0..<timeouts { job.abandonTurn() }
         await job.run { _ in }
-        #expect((job.commit()?.live as? WorkflowGrain)?.state.status == expected)
+        #expect((job.commit()?.live as? WorkflowGrain)?.storedState.status == expected)
     }
 
     @Test func rejectsOverlongCronExpression() {

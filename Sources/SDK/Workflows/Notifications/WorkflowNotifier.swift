@@ -19,57 +19,50 @@ package protocol WorkflowObserver: Sendable {
 }
 
 /// Publishes the built-in notifications about a workflow and its approval requests.
-extension WorkflowGrain {
-    /// The prefix of the names of workflows that do the runtime's own work. They cause no notifications, and users
-    /// cannot list or read them.
-    package static let internalPrefix = "orchestra."
+struct WorkflowNotifier {
     /// The number of bytes of an approval request's details that a notification includes.
     private static let maximumDetailsSize = 8_000
 
     /// The size that a turn reserves for each notification that it will publish, in bytes.
     static let estimatedNotificationSize = 16 << 10
 
-    var isInternal: Bool { state.workflow.hasPrefix(WorkflowGrain.internalPrefix) }
+    let workflow: WorkflowInstance
 
     func notifyOfDeletion(_ turn: inout Turn) throws {
-        try turn.workflows.observer?.didRemove(state.workflow, owner: Caller(encoded: state.owner), &turn)
-        try notify(.workflowDeleted, title: "The workflow \(state.workflow) was deleted.", details: [], turn: &turn)
+        try turn.workflows.observer?.didRemove(workflow.name, owner: workflow.access.owner(), &turn)
+        try notify(.workflowDeleted, title: "The workflow \(workflow.name) was deleted.", details: [], turn: &turn)
     }
 
     /// Publishes the final status of a workflow. The result of a child workflow goes only to its parent.
     func notifyOfEnd(_ turn: inout Turn) throws {
         // A child that is cancelled before it starts has no parent yet, and no run id.
-        guard state.execution.parent == nil, !state.runId.isEmpty else { return }
-        switch state.status {
+        guard workflow.parent == nil, !workflow.runID.isEmpty else { return }
+        switch workflow.status {
         case .completed:
             guard turn.workflows.observer?.wantsCompletions(in: Tenant(owning: turn.key)) == true else { return }
             try notify(
-                .workflowCompleted, title: "The workflow \(state.workflow) has completed.", details: [], turn: &turn)
+                .workflowCompleted, title: "The workflow \(workflow.name) has completed.", details: [], turn: &turn)
         case .failed:
             let details: [JSONValue.Member] = [
-                ("error", .string(state.error)), ("errorCode", .string(state.errorCode)),
+                ("error", .string(workflow.error)), ("errorCode", .string(workflow.errorCode)),
             ]
             try notify(
-                .workflowFailed, title: "The workflow \(state.workflow) has failed.", details: details, turn: &turn)
+                .workflowFailed, title: "The workflow \(workflow.name) has failed.", details: details, turn: &turn)
         case .cancelled:
-            let details: [JSONValue.Member] = [("error", .string(state.error))]
+            let details: [JSONValue.Member] = [("error", .string(workflow.error))]
             try notify(
-                .workflowCancelled, title: "The workflow \(state.workflow) was cancelled.", details: details,
+                .workflowCancelled, title: "The workflow \(workflow.name) was cancelled.", details: details,
                 turn: &turn)
         case .running: break
         }
     }
 
-    /// Suspends the workflow, and publishes a notification unless this only continues an earlier suspension.
-    mutating func setSuspension(_ suspension: Suspension, _ turn: inout Turn) throws {
-        let isNew = state.execution.suspension == nil && !isRetryingSuspension
-        state.execution.suspension = suspension
-        guard isNew else { return }
+    func notifyOfSuspension(_ suspension: Suspension, _ turn: inout Turn) throws {
         let details: [JSONValue.Member] = [
             ("error", .string(suspension.message)), ("errorCode", .string(suspension.code)),
         ]
         try notify(
-            .workflowSuspended, title: "The workflow \(state.workflow) is suspended.", details: details, turn: &turn)
+            .workflowSuspended, title: "The workflow \(workflow.name) is suspended.", details: details, turn: &turn)
     }
 
     /// A change of an approval request.
@@ -83,7 +76,7 @@ extension WorkflowGrain {
 
     /// Publishes a notification about an approval request.
     func notify(_ change: ApprovalChange, of step: PendingStep, _ turn: inout Turn) throws {
-        guard publishesNotifications(turn), let request = try stepRequest(of: step, turn),
+        guard publishesNotifications(turn), let request = try turn.request(of: step),
             let content = ApprovalContent(json: request.input)
         else { return }
         let groups = (0...Int(step.escalations)).map(request.approvers(after:))
@@ -93,11 +86,11 @@ extension WorkflowGrain {
         ]
         let text: [JSONValue.Member] =
             content.kind.members + [
-                ("details", .string(content.details.truncated(toBytes: WorkflowGrain.maximumDetailsSize))),
+                ("details", .string(content.details.truncated(toBytes: WorkflowNotifier.maximumDetailsSize))),
                 (
                     "isTruncated",
                     .bool(
-                        content.details.utf8.count > WorkflowGrain.maximumDetailsSize
+                        content.details.utf8.count > WorkflowNotifier.maximumDetailsSize
                             || content.title.utf8.count > NotificationEvent.maximumTitleSize)
                 ),
             ]
@@ -119,19 +112,20 @@ extension WorkflowGrain {
         case .withdrawn:
             topic = .approvalWithdrawn
             // Channels need this notification to remove the request, so it must have nothing that the deletion erases.
-            if state.deletedAt != nil {
+            if workflow.erasure.isDeleted {
                 title = NotificationEvent.deletedTitle
                 details = details + [("isDeleted", true)]
             }
         }
         // In a shared conversation, a confirmation is for the sender of the message, who may not be the owner.
-        let requester = request.approval?.rule == .requesterOnly ? try identity().ownerID : nil
+        let requester = request.approval?.rule == .requesterOnly ? try workflow.access.identity().ownerID : nil
         try notify(
-            topic, title: title, details: details, to: .readers(owner: requester ?? state.ownerId, approvers: groups),
+            topic, title: title, details: details,
+            to: .readers(owner: requester ?? workflow.access.ownerID, approvers: groups),
             turn: &turn)
     }
 
-    private func publishesNotifications(_ turn: Turn) -> Bool { turn.workflows.observer != nil && !isInternal }
+    private func publishesNotifications(_ turn: Turn) -> Bool { turn.workflows.observer != nil && !workflow.isInternal }
 
     private func notify(
         _ topic: NotificationEvent.BuiltInTopic, title: String, details: [JSONValue.Member],
@@ -139,8 +133,13 @@ extension WorkflowGrain {
     ) throws {
         guard publishesNotifications(turn) else { return }
         let data = JSONValue.object(
-            [("workflowId", .string(turn.key)), ("workflow", .string(state.workflow))] + details)
+            [("workflowId", .string(turn.key)), ("workflow", .string(workflow.name))] + details)
         try turn.publish(
-            NotificationEvent(topic, title: title, data: data, to: audience ?? .readers(owner: state.ownerId)))
+            NotificationEvent(topic, title: title, data: data, to: audience ?? .readers(owner: workflow.access.ownerID))
+        )
     }
+}
+
+extension WorkflowInstance {
+    var notifier: WorkflowNotifier { WorkflowNotifier(workflow: self) }
 }

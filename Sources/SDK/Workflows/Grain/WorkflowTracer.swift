@@ -8,16 +8,19 @@ import OrchestraRecords
 /// Spans contain no text from models or users, and errors are reported only by their codes.
 ///
 /// Tracing stops after a reset or continue-as-new. Otherwise all workflows of an endless schedule would form one trace.
-extension WorkflowGrain {
+struct WorkflowTracer: Sendable {
+    /// The `traceparent` header with which the workflow was started.
+    var traceParent: String?
+
     /// The span in which the workflow was started, or `nil` if the trace is not sampled.
     private var parentSpan: TraceParent? {
-        guard let trace = state.traceParent.flatMap(TraceParent.init), trace.isSampled else { return nil }
+        guard let trace = traceParent.flatMap(TraceParent.init), trace.isSampled else { return nil }
         return trace
     }
 
     /// Returns the `traceparent` header for the task of a step.
-    func traceParent(ofStep number: Int32, _ key: String) -> String? {
-        parentSpan?.child(named: "\(key)/\(number)").header ?? state.traceParent
+    func header(ofStep number: Int32, key: String) -> String? {
+        parentSpan?.child(named: "\(key)/\(number)").header ?? traceParent
     }
 
     /// Records the span of an abandoned step, which is the parent of any work that was done for the step.
@@ -29,7 +32,7 @@ extension WorkflowGrain {
     func trace(_ step: PendingStep, error: String?, _ turn: Turn) {
         // Tracing must not fail a turn, so a request that cannot be read has no span.
         guard let sink = turn.workflows.spans, let parentSpan,
-            let request = try? stepRequest(of: step, turn)
+            let request = try? turn.request(of: step)
         else { return }
         sink(
             FinishedSpan(
@@ -44,16 +47,16 @@ extension WorkflowGrain {
     }
 
     /// Records the workflow's span when the workflow ends or restarts.
-    func traceEnd(_ turn: Turn) {
+    func traceEnd(of workflow: WorkflowInstance, _ turn: Turn) {
         guard let sink = turn.workflows.spans, let parentSpan else { return }
         sink(
             FinishedSpan(
-                "workflow \(state.workflow)", kind: .internal, context: parentSpan.child(named: turn.key),
+                "workflow \(workflow.name)", kind: .internal, context: parentSpan.child(named: turn.key),
                 parentID: parentSpan.spanID,
-                from: state.acceptedAt.nanosecondsSinceEpoch, to: turn.now.nanosecondsSinceEpoch,
+                from: workflow.acceptedAt.nanosecondsSinceEpoch, to: turn.now.nanosecondsSinceEpoch,
                 attributes: [
-                    ("orchestra.workflow.id", .string(turn.key)), ("orchestra.workflow", .string(state.workflow)),
-                    ("orchestra.workflow.status", .string("\(state.status)")),
-                ], error: [.completed, .running].contains(state.status) ? nil : "\(state.status)"))
+                    ("orchestra.workflow.id", .string(turn.key)), ("orchestra.workflow", .string(workflow.name)),
+                    ("orchestra.workflow.status", .string("\(workflow.status)")),
+                ], error: [.completed, .running].contains(workflow.status) ? nil : "\(workflow.status)"))
     }
 }

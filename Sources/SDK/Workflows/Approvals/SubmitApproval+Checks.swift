@@ -1,0 +1,84 @@
+import OrchestraCore
+import OrchestraGrains
+import OrchestraRecords
+
+/// Checks a decision against the rules of its request.
+extension SubmitApproval {
+    /// Returns the decision as it is journaled.
+    ///
+    /// - Parameter step: The pending approval step that the command names, or `nil` if there is none.
+    /// - Throws: ``OrchestraError`` if the request is not pending, if the sender may not decide it, or if the decision
+    ///   does not fit it.
+    func checkedDecision(on step: PendingStep?, of workflow: WorkflowInstance, turn: inout Turn) async throws
+        -> Approval
+    {
+        let caller = turn.identity
+        guard !workflow.isVacant else { throw WorkflowInstance.notFound(turn.key) }
+        if !caller.has(.decide) { try workflow.authorize(caller, to: .read, key: turn.key) }
+        guard let step, step.kind == .approval, let request = try turn.request(of: step) else {
+            throw try await notPendingError(turn)
+        }
+        if caller.isRestricted {
+            let requester = try workflow.access.identity()
+            let linked = try await turn.workflows.observer?.linkedUsers(of: requester.requesters, &turn) ?? []
+            try check(
+                caller, mayDecide: request, group: request.approvers(after: Int(step.escalations)),
+                requester: requester, linkedUsers: linked)
+        }
+        var checked = try decision.checked(for: ApprovalContent(json: request.input)?.kind ?? .approval)
+        if caller.isRestricted { checked.decidedBy = caller.user }
+        checked.timedOut = nil
+        return checked
+    }
+
+    private func check(
+        _ caller: Caller, mayDecide request: StepRequest, group: String, requester: Caller, linkedUsers: Set<String>
+    ) throws(OrchestraError) {
+        let rule = request.approval?.rule ?? .requesterMayReject
+        if rule == .requesterOnly, requester.isRestricted {
+            guard caller.ownerID != requester.ownerID else { return }
+            throw OrchestraError(.forbidden, "Only the user who requested this action can confirm it.")
+        }
+        guard caller.has(.decide) else {
+            throw OrchestraError(.forbidden, "Deciding this request needs the scope workflows:decide.")
+        }
+        guard caller.has(.anyGroup) || caller.groups.contains(group) else {
+            let groups = caller.groups.isEmpty ? "no group" : caller.groups.sorted().joined(separator: ", ")
+            throw OrchestraError(.forbidden, "This request is for the group \(group), and you belong to \(groups).")
+        }
+        // The other requesters of a direct caller are the same person's linked accounts.
+        let accounts = caller.isDirect ? caller.requesters : Set([caller.requesterID].compactMap(\.self))
+        guard !accounts.isDisjoint(with: requester.requesters.union(linkedUsers)) else { return }
+        let isApproved = decision.isApproved
+        let isAllowed = rule == .requesterMayApprove || rule == .requesterMayReject && !isApproved
+        guard isAllowed, excludesRequester != true else {
+            throw OrchestraError(
+                .forbidden, "You requested this action, so you cannot \(isApproved ? "approve" : "decide") it.",
+                nextStep: "Ask another member of the group \(group).")
+        }
+    }
+
+    /// Returns the error for a request that is not pending. It names the approver who decided it.
+    private func notPendingError(_ turn: Turn) async throws -> OrchestraError {
+        var name: String?
+        for entry in try await turn.journalEntries(from: 0) {
+            // After a reset, the same name belongs to a different request.
+            if entry.input != nil, name != nil { break }
+            if let step = entry.step {
+                if step.number == self.step, step.kind == .approval { name = step.name }
+            } else if let completion = entry.completion, let name, completion.step == name {
+                let approval: Approval? = try? completion.decoded()
+                let approver = approval?.decidedBy.map { " by \($0)" } ?? ""
+                var verdict = approval?.isApproved == true ? "approved" : "rejected"
+                if let resolution = approval?.resolution { verdict = "resolved as \"\(resolution.rawValue)\"" }
+                return OrchestraError(.conflict, "The request was already \(verdict)\(approver).")
+            }
+        }
+        guard name == nil else {
+            return OrchestraError(.conflict, "The workflow is no longer waiting for this decision.")
+        }
+        return OrchestraError(
+            .notFound, "The workflow \"\(turn.key)\" has no approval request \(step).",
+            nextStep: "Check the id. The request may also have been decided in an earlier turn of a conversation.")
+    }
+}

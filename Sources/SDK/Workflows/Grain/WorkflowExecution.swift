@@ -1,0 +1,367 @@
+import Logging
+import OrchestraCore
+import OrchestraGrains
+import OrchestraRecords
+
+/// One execution of a workflow's function, from a start, a reset or a continue-as-new to its end.
+///
+/// It delivers history events to the function and performs the steps that the function requests. Both happen in the
+/// same turn, so a result and the steps that follow from it commit in one transaction. A method that can run the
+/// function returns the ``End`` if the execution has ended, and the grain then finishes or restarts the workflow.
+struct WorkflowExecution: Sendable {
+    /// The way in which an execution ends.
+    enum End {
+        case returned(Result<Payload, OrchestraError>)
+        case continuedAsNew(input: Payload)
+        case cancelled
+    }
+
+    /// The name of the one reminder that serves all steps.
+    static let reminder = "steps"
+    /// The time that a cancelled function has to compensate.
+    private static let gracePeriod = Duration.seconds(60)
+    /// The limits on the work of one turn. The rest is left for the next turn.
+    private static let stepsPerTurn = 1_000
+    private static let bytesPerTurn = 2 << 20
+    private static let roundsPerTurn = 100
+
+    var steps: WorkflowSteps
+    var inbox: SignalInbox
+    var supervisor: RunSupervisor
+    /// The index of the journal entry at which this execution starts.
+    var firstEntry: Int32
+    /// The number of times that the journal has been emptied for a new execution.
+    var continuations: Int32
+    /// The start of the grace period, if the workflow has been cancelled.
+    private var cancelledAt: Timestamp?
+    private var eventCount: Int32
+    /// The journal has every step that was requested after fewer history events than this.
+    private var settledEvents: Int32
+
+    init(_ state: ExecutionState) {
+        steps = WorkflowSteps(state)
+        inbox = SignalInbox(state.unreadSignals)
+        supervisor = RunSupervisor(state)
+        firstEntry = state.firstEntry
+        continuations = state.continuations
+        cancelledAt = state.cancelledAt
+        eventCount = state.eventCount
+        settledEvents = state.settledEvents
+    }
+
+    func save(to state: inout ExecutionState) {
+        steps.save(to: &state)
+        state.unreadSignals = inbox.unread
+        supervisor.save(to: &state)
+        state.firstEntry = firstEntry
+        state.continuations = continuations
+        state.cancelledAt = cancelledAt
+        state.eventCount = eventCount
+        state.settledEvents = settledEvents
+    }
+
+    /// Returns the execution that follows this one. It continues the step numbers and has the unread signals.
+    func successor() -> WorkflowExecution {
+        WorkflowExecution(
+            ExecutionState(stepCount: steps.count, unreadSignals: inbox.unread, continuations: continuations))
+    }
+
+    var isCancelled: Bool { cancelledAt != nil }
+    /// Whether the function has received an event. One that continues as new after each signal is then busy with one.
+    var hasEvents: Bool { eventCount > 0 }
+
+    func replayOrigin(of workflow: WorkflowInstance) -> GetReplayOrigin.Reply {
+        GetReplayOrigin.Reply(
+            version: Int(supervisor.version), firstEntry: Int(firstEntry), settledEvents: Int(settledEvents),
+            startedAt: workflow.startedAt, continuations: Int(continuations), owner: workflow.access.encodedOwner)
+    }
+
+    // MARK: Running the function
+
+    /// Starts the function, or sets a reminder if its start time is in the future.
+    ///
+    /// The version is chosen when the function starts. If this silo does not have the workflow yet, as can happen
+    /// during a deployment, the workflow is suspended until a silo does.
+    mutating func begin(_ workflow: inout WorkflowInstance, turn: inout Turn) async throws -> End? {
+        guard workflow.startedAt <= turn.now else {
+            supervisor.checkAt = workflow.startedAt
+            try scheduleCheck(&turn)
+            return nil
+        }
+        return try await advance(&workflow, with: [], turn: &turn)
+    }
+
+    /// Journals events, delivers them to the function, and performs the steps that it requests.
+    ///
+    /// - Parameters:
+    ///   - isCheck: Whether a suspended function is retried.
+    ///   - rejectsOversized: Whether a result that is too large for the journal fails the turn. Otherwise it fails its
+    ///     step.
+    mutating func advance(
+        _ workflow: inout WorkflowInstance, with newEvents: [HistoryEvent], turn: inout Turn, isCheck: Bool = false,
+        rejectsOversized: Bool = false
+    ) async throws -> End? {
+        guard workflow.isRunning else { return nil }
+        turn.traceParent = workflow.tracer.traceParent
+        turn.identity = try workflow.access.identity()
+        let events = try record(newEvents, in: &workflow, turn: &turn, rejectsOversized: rejectsOversized)
+        if try mayRun(workflow, isCheck: isCheck, turn: &turn),
+            let run = try supervisor.run(
+                delivering: events, from: replayOrigin(of: workflow), of: workflow, turn: &turn),
+            let end = try await drive(run, in: &workflow, turn: &turn)
+        {
+            return end
+        }
+        try scheduleCheck(&turn)
+        return nil
+    }
+
+    /// Returns whether the function may run in this turn. If it may not, the workflow is suspended.
+    private mutating func mayRun(_ workflow: WorkflowInstance, isCheck: Bool, turn: inout Turn) throws -> Bool {
+        if turn.calls?.isPoisonMessage == true {
+            try supervisor.suspendUntilResumed(
+                workflow, reason: "Every silo that ran the workflow's function has crashed.", turn: &turn)
+            return false
+        }
+        if supervisor.suspension != nil {
+            guard isCheck else { return false }
+            supervisor.retry()
+        }
+        // The workflow waits while its tenant is far over its storage quota. A cancelled workflow must be able to end.
+        guard let reason = turn.quotaSuspension, !isCancelled, !freesStorage(workflow, turn) else { return true }
+        let suspension = Suspension(code: OrchestraError.Code.quotaExceeded.rawValue, message: reason)
+        try supervisor.suspend(workflow, with: suspension, turn: &turn)
+        return false
+    }
+
+    private func freesStorage(_ workflow: WorkflowInstance, _ turn: Turn) -> Bool {
+        // A workflow whose input cannot be read is not exempt from the quota.
+        guard let function = turn.workflows.latest(workflow.name), function.mayFreeStorage,
+            case .started(let input, _)? = try? turn.journalEntry(firstEntry)
+        else { return false }
+        return (try? function.decode(input) as? any CleanupWorkflow)?.freesStorage ?? false
+    }
+
+    /// Performs the function's steps until it waits, ends or has used up the turn.
+    private mutating func drive(_ run: WorkflowRun, in workflow: inout WorkflowInstance, turn: inout Turn) async throws
+        -> End?
+    {
+        for _ in 0..<WorkflowExecution.roundsPerTurn {
+            let progress = await run.settle(
+                limit: WorkflowExecution.stepsPerTurn, bytes: WorkflowExecution.bytesPerTurn)
+            workflow.apply(progress.metadata, &turn)
+            var results: [HistoryEvent] = []
+            var size = 0
+            var hasMore = progress.hasMore
+            for (index, command) in progress.commands.enumerated() {
+                guard !turn.isFull(adding: size) else {
+                    run.mailbox.putBack(progress.commands[index...])
+                    hasMore = true
+                    break
+                }
+                if command.request.kind == .continueAsNew {
+                    return isCancelled
+                        ? .cancelled : .continuedAsNew(input: Payload(text: command.request.input ?? "", isJSON: true))
+                }
+                guard let completion = try steps.begin(command, inbox: inbox, in: &workflow, turn: &turn) else {
+                    continue
+                }
+                results.append(.completion(completion))
+                size += completion.size
+            }
+            if !progress.cancelled.isEmpty {
+                try steps.abandon(
+                    named: progress.cancelled, reason: "The parent workflow cancelled the step.", in: workflow,
+                    turn: &turn)
+            }
+            switch progress.state {
+            case .ended(let result) where !hasMore:
+                return isCancelled ? .cancelled : .returned(result)
+            case .suspended(let error):
+                try supervisor.suspend(workflow, for: error, turn: &turn)
+                return nil
+            case .busy(let step):
+                if let step {
+                    turn.workflows.logger.warning(
+                        "A workflow's function is blocking its thread. Move slow work into an activity.",
+                        metadata: ["workflow": "\(turn.key)", "name": "\(workflow.name)", "after": "\(step)"])
+                }
+                supervisor.recordBusy(run, holdsThread: progress.hasThread, turn: turn)
+                run.deliver(try record(results, in: &workflow, turn: &turn))
+                return nil
+            case .waiting, .ended:
+                supervisor.recordIdle(run)
+                if !hasMore { settledEvents = eventCount + 1 }
+                if results.isEmpty, !hasMore {
+                    supervisor.checkAt = nil
+                    guard let (signal, request) = try inbox.takeNext(for: steps.pending, turn: turn) else { return nil }
+                    try workflow.access.recordInput(from: Caller(encoded: signal.caller))
+                    turn.identity = try workflow.access.identity()
+                    results = [.completion(StepCompletion(signal, for: request, at: turn.now))]
+                }
+            }
+            run.deliver(try record(results, in: &workflow, turn: &turn))
+            if turn.isFull() { break }
+        }
+        // Continue in the next turn, so that other grains are not delayed.
+        supervisor.checkAt = turn.now
+        return nil
+    }
+
+    /// Appends events to the journal and removes their steps from the pending ones.
+    ///
+    /// - Returns: The events as they were journaled. A result that was too large has become a failure.
+    /// - Throws: ``OrchestraError`` with `tooLarge` for such a result if `rejectsOversized` is set.
+    private mutating func record(
+        _ events: [HistoryEvent], in workflow: inout WorkflowInstance, turn: inout Turn, rejectsOversized: Bool = false
+    ) throws -> [HistoryEvent] {
+        guard !events.isEmpty else { return [] }
+        var recorded: [HistoryEvent] = []
+        for var event in events {
+            do {
+                try turn.record(.event(event))
+            } catch let error as OrchestraError where error.code == .tooLarge && !rejectsOversized {
+                guard let step = event.completion?.step else { throw error }
+                event = .completion(StepCompletion(step, at: turn.now, .failure(error)))
+                try turn.record(.event(event))
+            }
+            recorded.append(event)
+            if let caller = event.completion?.caller { try workflow.access.adopt(caller: caller, &turn) }
+        }
+        eventCount += Int32(events.count)
+        for completion in recorded.lazy.compactMap(\.completion) {
+            try steps.end(with: completion, in: workflow, turn: &turn)
+        }
+        return recorded
+    }
+
+    // MARK: Signals
+
+    /// Completes a step that waits for the signal, or stores the signal for a later step.
+    ///
+    /// If the workflow is busy with an earlier signal, the signal's ``BusyPolicy`` can instead reject it or interrupt the pending steps.
+    mutating func receive(_ original: DeliverSignal, in workflow: inout WorkflowInstance, turn: inout Turn) async throws
+        -> End?
+    {
+        try workflow.authorize(turn.identity, to: .change, key: turn.key)
+        guard workflow.isRunning else {
+            throw OrchestraError(.conflict, "The workflow \"\(turn.key)\" has ended with status \(workflow.status).")
+        }
+        let signal = try SignalInbox.prepared(original, turn)
+        let hasUnread = inbox.contains(signalNamed: signal.signal)
+        if original.ifBusy == .reject, hasEvents || hasUnread {
+            throw OrchestraError(
+                .conflict, "\"\(turn.key)\" is still answering an earlier message.",
+                nextStep: "Send the message again after the answer, or set ifBusy to queue or interrupt.")
+        }
+        if original.ifBusy == .interrupt, hasEvents, !isCancelled {
+            try inbox.store(signal, &turn)
+            try steps.abandon(reason: "A new message interrupted the parent workflow.", in: workflow, turn: &turn)
+            return try await advance(&workflow, with: [.interruption(at: turn.now.millisecondsSinceEpoch)], turn: &turn)
+        }
+        // A function that is behind may no longer be waiting for the signal, so the signal is stored until the function
+        // catches up.
+        let waiting = supervisor.isBehind ? nil : try request(waitingFor: signal.signal, turn)
+        // Signals with the same name that arrived earlier come first.
+        if let waiting, !hasUnread {
+            try workflow.access.recordInput(from: turn.identity)
+            let completion = StepCompletion(signal, for: waiting, at: turn.now)
+            return try await advance(&workflow, with: [.completion(completion)], turn: &turn, rejectsOversized: true)
+        }
+        try inbox.store(signal, &turn)
+        // The function may have caught up by now.
+        guard supervisor.isBehind || waiting != nil, turn.now >= workflow.startedAt else { return nil }
+        return try await advance(&workflow, with: [], turn: &turn)
+    }
+
+    private func request(waitingFor signal: String, _ turn: Turn) throws -> StepRequest? {
+        for step in steps.pending where step.kind == .signal {
+            if let request = try turn.request(of: step), request.target == signal { return request }
+        }
+        return nil
+    }
+
+    /// Returns the numbers of the steps whose signals have already arrived.
+    private func signalledSteps(_ turn: Turn) throws -> Set<Int32> {
+        Set(try inbox.signalledSteps(among: steps.pending, turn: turn).map(\.step.number))
+    }
+
+    // MARK: Time
+
+    /// Sets the reminder to the earliest time at which something is due.
+    func scheduleCheck(_ turn: inout Turn) throws {
+        let signalled = supervisor.isBehind ? try signalledSteps(turn) : []
+        let nextStep =
+            signalled.isEmpty
+            ? steps.pending.nextCheck : steps.pending.filter { !signalled.contains($0.number) }.map(\.nextCheck).min()
+        let endOfGrace = cancelledAt?.advanced(by: WorkflowExecution.gracePeriod)
+        if let next = [supervisor.checkAt, nextStep, endOfGrace].compactMap(\.self).min() {
+            try turn.schedule(WorkflowExecution.reminder, at: next)
+        } else {
+            turn.cancelReminder(WorkflowExecution.reminder)
+        }
+    }
+
+    /// Handles the reminder: times out steps, retries tasks, and runs a function that is due.
+    mutating func check(_ workflow: inout WorkflowInstance, turn: inout Turn) async throws -> End? {
+        guard workflow.isRunning else { return nil }
+        if let end = cancelledAt?.advanced(by: WorkflowExecution.gracePeriod), turn.now >= end {
+            // The grace period restarts if it ended during an outage. That happens only once, because a partition can
+            // be slow all the time.
+            guard turn.now > end.advanced(by: WorkflowSteps.usualDelay), try cancellationTime(turn) == cancelledAt
+            else {
+                return .cancelled
+            }
+            cancelledAt = turn.now
+        }
+        let checkAt = supervisor.checkAt
+        // A step whose signal has already arrived must not time out.
+        let signalled = try signalledSteps(turn)
+        if !signalled.isEmpty, !supervisor.isBehind { supervisor.checkAt = turn.now }
+        let events = try steps.handleDue(except: signalled, in: workflow, turn: &turn)
+        let isFunctionDue = checkAt.map { $0 <= turn.now } ?? false
+        guard events.isEmpty, !isFunctionDue else {
+            return try await advance(&workflow, with: events, turn: &turn, isCheck: checkAt != nil)
+        }
+        try scheduleCheck(&turn)
+        return nil
+    }
+
+    // MARK: Resuming and cancelling
+
+    /// Retries a suspended function, or ends a pause under the caller's identity.
+    mutating func resume(_ workflow: inout WorkflowInstance, turn: inout Turn) async throws -> End? {
+        if let pause = steps.pause {
+            var completion = StepCompletion(pause.name, at: turn.now, .success(.empty))
+            completion.caller = turn.identity.inherited.recorded
+            return try await advance(&workflow, with: [.completion(completion)], turn: &turn, isCheck: true)
+        }
+        guard supervisor.suspension != nil else { return nil }
+        return try await advance(&workflow, with: [], turn: &turn, isCheck: true)
+    }
+
+    /// Cancels the function's pending steps and starts the grace period in which it can compensate.
+    mutating func cancel(_ workflow: inout WorkflowInstance, reason: String, turn: inout Turn) async throws -> End? {
+        guard !isCancelled else { return nil }
+        workflow.recordCancellation(reason: reason)
+        cancelledAt = turn.now
+        try steps.abandon(reason: reason, in: workflow, turn: &turn)
+        guard turn.now >= workflow.startedAt else { return .cancelled }
+        // A suspended function can still compensate if it is able to resume within the grace period.
+        let event = HistoryEvent.cancellation(at: turn.now.millisecondsSinceEpoch)
+        return try await advance(&workflow, with: [event], turn: &turn, isCheck: supervisor.checkAt != nil)
+    }
+
+    /// Returns the time of the cancellation from the journal. The state has the start of the grace period, which can be
+    /// later.
+    private func cancellationTime(_ turn: Turn) throws -> Timestamp? {
+        for index in (firstEntry..<max(Int32(turn.count(of: .journal)), firstEntry))
+            .reversed()
+        {
+            if case .event(.cancellation(let at)) = try turn.journalEntry(index) {
+                return Timestamp(millisecondsSinceEpoch: at)
+            }
+        }
+        return nil
+    }
+}
