@@ -18,12 +18,11 @@ struct Reserve: Tool {
     var pieces: Int
 
     /// Identifies the side effect, so that a repeated call returns the first result. The effect is idempotent
-    /// because the grain deduplicates commands by their request id.
+    /// because the grain deduplicates commands by their request id. More than 10 pieces need an approval.
     func policy() -> ToolPolicy {
         .idempotent("reserve", subject: "\(order)/\(product)")
             .requiringApproval(from: "sales", timeout: .hours(4), if: pieces > 10)
     }
-    /// Requires approval for more than 10 pieces.
 
     func run(_ context: ToolContext) async throws -> Int {
         try await context.cluster.grain(Stock.self, key: product)

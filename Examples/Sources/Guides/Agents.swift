@@ -125,3 +125,13 @@ func interruptAnswer(_ chat: ConversationReference) async throws {
     let answer = try await chat.send("Sorry, I meant order 18.", ifBusy: .interrupt)
     _ = answer
 }
+
+let shopTools = AgentTool.mcp("shop") { call in
+    guard call.name == "refund" else { return call.annotatedPolicy }
+    return .once("refund", subject: call.arguments["order"]?.stringValue ?? "")
+        .requiringApproval(from: "leads", timeout: .hours(2))
+}
+
+func resolveOutcome(_ request: ApprovalRequest, cluster: OrchestraClient) async throws {
+    try await cluster.submitApproval(request, Approval(resolution: .happened, note: "Booking 4711"))
+}

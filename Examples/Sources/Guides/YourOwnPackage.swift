@@ -29,3 +29,6 @@ func embedCluster() async throws {
     let node = try shop.standalone()
     try await node.run()
 }
+
+let billingFeature = Application(workflows: [Checkout.self], activities: [charge])
+let wholeShop = Application(agents: [desk], activities: [notify], including: [billingFeature])

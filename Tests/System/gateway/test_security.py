@@ -178,6 +178,8 @@ class TestSecurity(ClusterCase):
         eventually(
             "the schedule pauses", lambda: rotated.send("GET", "/v1/workflows/s")[1]["status"] == "suspended", 90
         )
+        suspended = rotated.send("GET", "/v1/workflows?status=suspended")[1]["workflows"]
+        assert [workflow["workflow"] for workflow in suspended] == ["schedule"]
         assert rotated.send("POST", "/v1/workflows/s/resume")[1]["status"] == "running"
         rotated.send("POST", "/v1/workflows/s/cancel")
 
