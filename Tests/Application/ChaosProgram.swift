@@ -32,7 +32,7 @@ struct ChaosApplication: OrchestraApplication {
         let application = Application(
             grains: grains + Channels.grains,
             workflows: [Article.self, Telling.self, Inflate.self, Tagged.self] + Workers.workflows + Channels.workflows,
-            agents: Article.agents + [Clerk.agent, Clerk.librarian, Archive.agent] + Clerk.misers
+            agents: Article.agents + [Clerk.agent, Clerk.librarian, Archive.agent, Clerk.courier] + Clerk.misers
                 + Clerk.conversationalAgents,
             activities: [Archive.repeatText, Archive.echoText] + Workers.activities, topics: Workers.topics
         ).addingGatewayExtensions([SampleExtension.self])

@@ -36,6 +36,35 @@ enum Clerk {
             .mcp("sqlite", policy: \.annotatedPolicy),
         ])
 
+    /// An agent whose tool ends in every way that a call can.
+    static let courier = Agent(
+        "courier", instructions: "You are a courier with a secret route.", tools: [.tool(Deliver.self, isPublic: true)])
+
+    /// Counts each of its runs in the counter that has the parcel's name.
+    struct Deliver: Tool {
+        enum Trouble: String, Codable {
+            case refusal, lostConnection, hang, approval
+        }
+
+        static let description = "Delivers a parcel."
+        var parcel: String
+        /// The trouble of the first run.
+        var trouble: Trouble?
+
+        func policy() -> ToolPolicy {
+            .once("deliver", subject: parcel)
+                .requiringApproval(from: "lead", timeout: .seconds(1), if: trouble == .approval)
+        }
+
+        func run(_ context: ToolContext) async throws -> String {
+            if trouble == .refusal { throw ToolError("Nobody is at home.") }
+            let runs = try await context.cluster.grain(Counter.self, key: parcel).send(Counter.Add(amount: 1))
+            if runs == 1, trouble == .lostConnection { throw OrchestraError(.outcomeUnknown, "The van went silent.") }
+            if runs == 1, trouble == .hang { try await Task.sleep(for: .hours(1)) }
+            return "Error: 404 is the number of the house."
+        }
+    }
+
     struct Count: Tool {
         static let description = "Reads a counter."
         var counter: String

@@ -77,6 +77,21 @@ class TestPage(PageCase):
         expect(page.get_by_text("The tool says 200.")).to_be_visible()
         self.picture(page, "conversation-again")
 
+    def test_an_unknown_outcome_is_resolved(self):
+        message = 'use deliver {"parcel": "vase", "trouble": "lostConnection"}'
+        start = {"id": "vase", "workflow": "conversation", "input": {"agent": "courier", "input": message}}
+        self.cluster.post("/v1/workflows", start)
+        page = self.show("inbox")
+        card = page.locator("article[data-row^='vase']")
+        expect(card.get_by_text("The van went silent.")).to_be_visible()
+        expect(card.get_by_role("button")).to_have_text(["It happened", "Run it again", "It failed"])
+        self.picture(page, "unknown-outcome")
+        card.get_by_role("button", name="It failed").click()
+        self.cluster.finish("vase")
+        self.show("workflows/vase", page)
+        expect(page.locator(".call .outcome")).to_have_text("failed")
+        self.picture(page, "failed-call")
+
     def test_switching_views_keeps_the_answer_and_the_draft(self):
         page = self.show("agents")
         page.get_by_label("Message").fill("say 150")
