@@ -128,7 +128,7 @@ func interruptAnswer(_ chat: ConversationReference) async throws {
 
 let shopTools = AgentTool.mcp("shop") { call in
     guard call.name == "refund" else { return call.annotatedPolicy }
-    return .once("refund", subject: call.arguments["order"]?.stringValue ?? "")
+    return .once("refund", subject: call.arguments["order"]?.text ?? "")
         .requiringApproval(from: "leads", timeout: .hours(2))
 }
 

@@ -93,10 +93,10 @@ let responders = Team(
 /// Investigates the alerts on the topic `alerts`. See the README in this folder.
 @main
 struct Incident: OrchestraApplication {
+    static let alertRoute = TopicRoute.startWorkflow(from: alerts) { Triage(alert: $0.value) }
+
     static let application = Application(
         workflows: [Triage.self, Investigation.self], agents: [responders.agent],
         activities: [findTrend, rememberIncident],
-        topics: [
-            .startWorkflow(from: alerts) { Triage(alert: $0.value) }, .publish(to: rollbacks),
-        ])
+        topics: [alertRoute, .publish(to: rollbacks)])
 }

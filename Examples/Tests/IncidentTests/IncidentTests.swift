@@ -36,7 +36,7 @@ import Testing
 
     private func send(_ service: String, of customer: String = "acme", to cluster: TestCluster) async throws {
         let alert = #"{"customer": "\#(customer)", "service": "\#(service)", "message": "Slow.", "latencies": [9, 90]}"#
-        try await cluster.deliver(alert, through: Incident.topics[0])
+        try await cluster.deliver(alert, through: Incident.alertRoute)
     }
 
     @Test func burstOfAlertsLeadsToOneApprovedRollback() async throws {
