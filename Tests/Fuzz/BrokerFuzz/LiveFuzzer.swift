@@ -74,7 +74,7 @@
                 random.mutate(&batch)
                 return frame(produce(batch, to: "nowhere"))
             }
-            let api = API.all[random.below(API.all.count)]
+            let api = KafkaAPI.all[random.below(KafkaAPI.all.count)]
             let version = api.versions.lowerBound + Int16(random.below(api.versions.count))
             var bytes: [UInt8] = []
             bytes.append(bigEndian: api.key.rawValue)

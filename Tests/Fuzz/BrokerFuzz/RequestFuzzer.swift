@@ -11,10 +11,10 @@
     struct RequestFuzzer {
         private typealias Decoder = (inout WireCodec) throws -> (inout WireCodec) throws -> Void
 
-        private let decoders: [(api: API, decode: Decoder)]
+        private let decoders: [(api: KafkaAPI, decode: Decoder)]
 
         init() {
-            func decoder<Request: WireRequest>(_ type: Request.Type) -> (API, Decoder) {
+            func decoder<Request: WireRequest>(_ type: Request.Type) -> (KafkaAPI, Decoder) {
                 (
                     type.api,
                     { wire in
@@ -40,7 +40,8 @@
                 decoder(OffsetDeleteRequest.self), decoder(DescribeProducersRequest.self),
                 decoder(DescribeTransactionsRequest.self), decoder(ListTransactionsRequest.self),
             ]
-            precondition(Set(decoders.map(\.api.key)) == Set(API.all.map(\.key)), "Every API needs a decoder here.")
+            precondition(
+                Set(decoders.map(\.api.key)) == Set(KafkaAPI.all.map(\.key)), "Every API needs a decoder here.")
         }
 
         /// Runs one case and returns whether the bytes were accepted as a request.
@@ -68,12 +69,12 @@
             (0..<random.below(random.below(8) == 0 ? 400 : 60)).map { _ in random.lengthLikeByte() }
         }
 
-        private func codec(reading buffer: ByteBuffer, _ api: API, _ version: Int16) -> WireCodec {
+        private func codec(reading buffer: ByteBuffer, _ api: KafkaAPI, _ version: Int16) -> WireCodec {
             WireCodec(reading: buffer, version: version, isFlexible: api.isFlexible(version))
         }
 
         private func written(
-            by write: (inout WireCodec) throws -> Void, api: API, version: Int16
+            by write: (inout WireCodec) throws -> Void, api: KafkaAPI, version: Int16
         ) throws -> ByteBuffer {
             var wire = WireCodec(writingTo: ByteBuffer(), version: version, isFlexible: api.isFlexible(version))
             try write(&wire)

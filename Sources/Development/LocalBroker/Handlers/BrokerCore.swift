@@ -98,7 +98,7 @@ final class BrokerCore {
         guard let (apiKey, apiVersion, correlationID) = RequestHeader.peek(frame) else {
             throw WireError("The frame of \(frame.readableBytes) bytes is too short for a request header.")
         }
-        guard let api = API.find(apiKey) else { throw WireError("API key \(apiKey) is not supported.") }
+        guard let api = KafkaAPI.find(apiKey) else { throw WireError("API key \(apiKey) is not supported.") }
         guard api.versions.contains(apiVersion) else {
             guard api.key == .apiVersions else {
                 throw WireError("Version \(apiVersion) of \(api.key) is not supported. Use one of \(api.versions).")

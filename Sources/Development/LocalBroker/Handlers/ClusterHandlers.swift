@@ -11,7 +11,7 @@ extension BrokerCore {
     func apiVersions(error: KafkaErrorCode) -> ApiVersionsResponse {
         ApiVersionsResponse(
             error: error,
-            apis: API.all.map { api in
+            apis: KafkaAPI.all.map { api in
                 ApiVersionRange(
                     key: api.key.rawValue, minimumVersion: api.versions.lowerBound,
                     maximumVersion: api.versions.upperBound)

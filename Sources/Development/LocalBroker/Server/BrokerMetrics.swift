@@ -18,11 +18,11 @@ struct BrokerMetrics {
 
     init() {
         requests = Dictionary(
-            uniqueKeysWithValues: API.all.map { api in
+            uniqueKeysWithValues: KafkaAPI.all.map { api in
                 (api.key, Counter(label: "orchestra_broker_requests_total", dimensions: [("api", "\(api.key)")]))
             })
         latencies = Dictionary(
-            uniqueKeysWithValues: API.all.map { api in
+            uniqueKeysWithValues: KafkaAPI.all.map { api in
                 (
                     api.key,
                     Metrics.Timer(label: "orchestra_broker_request_seconds", dimensions: [("api", "\(api.key)")])

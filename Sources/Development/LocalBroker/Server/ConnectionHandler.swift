@@ -296,7 +296,7 @@ final class ResponseSlot {
 
 /// The information needed to respond to an in-flight request.
 struct RequestContext {
-    let api: API
+    let api: KafkaAPI
     let version: Int16
     let correlationID: Int32
     let clientID: String
@@ -308,7 +308,7 @@ struct RequestContext {
     private let started = NIODeadline.now()
 
     init(
-        api: API, version: Int16, correlationID: Int32, clientID: String, clientHost: String, slot: ResponseSlot,
+        api: KafkaAPI, version: Int16, correlationID: Int32, clientID: String, clientHost: String, slot: ResponseSlot,
         logger: Logger, latency: Metrics.Timer? = nil
     ) {
         self.api = api

@@ -44,7 +44,7 @@ struct RequestHeader: Sendable, Hashable {
 enum ResponseFrame {
     /// Encodes a complete frame, which consists of the length prefix, the response header and the message.
     static func encode(
-        _ response: some WireStructure, api: API, version: Int16, correlationID: Int32, sizeHint: Int = 256,
+        _ response: some WireStructure, api: KafkaAPI, version: Int16, correlationID: Int32, sizeHint: Int = 256,
         allocator: ByteBufferAllocator
     ) throws(WireError) -> ByteBuffer {
         var buffer = allocator.buffer(capacity: sizeHint + 16)

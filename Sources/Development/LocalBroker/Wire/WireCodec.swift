@@ -18,7 +18,7 @@ protocol WireStructure: Sendable {
 /// A request message, together with its API key and supported versions.
 protocol WireRequest: WireStructure {
     associatedtype Response: WireStructure
-    static var api: API { get }
+    static var api: KafkaAPI { get }
 }
 
 /// An error that describes why a message cannot be decoded or encoded.

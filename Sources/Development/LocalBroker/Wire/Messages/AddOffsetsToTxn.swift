@@ -2,7 +2,7 @@
 
 struct AddOffsetsToTxnRequest: WireRequest {
     typealias Response = AddOffsetsToTxnResponse
-    static let api = API(.addOffsetsToTxn, versions: 0...3, flexibleSince: 3)
+    static let api = KafkaAPI(.addOffsetsToTxn, versions: 0...3, flexibleSince: 3)
 
     var transactionalID: String = ""
     var producerID: Int64 = 0

@@ -2,7 +2,7 @@
 
 struct AddPartitionsToTxnRequest: WireRequest {
     typealias Response = AddPartitionsToTxnResponse
-    static let api = API(.addPartitionsToTxn, versions: 0...3, flexibleSince: 3)
+    static let api = KafkaAPI(.addPartitionsToTxn, versions: 0...3, flexibleSince: 3)
 
     var transactionalID: String = ""
     var producerID: Int64 = 0

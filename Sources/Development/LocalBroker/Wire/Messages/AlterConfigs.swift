@@ -2,7 +2,7 @@
 
 struct AlterConfigsRequest: WireRequest {
     typealias Response = AlterConfigsResponse
-    static let api = API(.alterConfigs, versions: 0...2, flexibleSince: 2)
+    static let api = KafkaAPI(.alterConfigs, versions: 0...2, flexibleSince: 2)
 
     var resources: [AlterConfigsResource] = []
     var validatesOnly: Bool = false

@@ -3,7 +3,7 @@
 
 struct ApiVersionsRequest: WireRequest {
     typealias Response = ApiVersionsResponse
-    static let api = API(.apiVersions, versions: 0...3, flexibleSince: 3)
+    static let api = KafkaAPI(.apiVersions, versions: 0...3, flexibleSince: 3)
 
     var clientSoftwareName: String = ""
     var clientSoftwareVersion: String = ""

@@ -2,7 +2,7 @@
 
 struct CreatePartitionsRequest: WireRequest {
     typealias Response = CreatePartitionsResponse
-    static let api = API(.createPartitions, versions: 0...3, flexibleSince: 2)
+    static let api = KafkaAPI(.createPartitions, versions: 0...3, flexibleSince: 2)
 
     var topics: [CreatePartitionsTopic] = []
     var timeoutMilliseconds: Int32 = 0

@@ -2,7 +2,7 @@
 
 struct CreateTopicsRequest: WireRequest {
     typealias Response = CreateTopicsResponse
-    static let api = API(.createTopics, versions: 0...7, flexibleSince: 5)
+    static let api = KafkaAPI(.createTopics, versions: 0...7, flexibleSince: 5)
 
     var topics: [CreatableTopic] = []
     var timeoutMilliseconds: Int32 = 0

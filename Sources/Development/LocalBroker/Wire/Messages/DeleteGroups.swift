@@ -2,7 +2,7 @@
 
 struct DeleteGroupsRequest: WireRequest {
     typealias Response = DeleteGroupsResponse
-    static let api = API(.deleteGroups, versions: 0...2, flexibleSince: 2)
+    static let api = KafkaAPI(.deleteGroups, versions: 0...2, flexibleSince: 2)
 
     var groupIDs: [String] = []
 

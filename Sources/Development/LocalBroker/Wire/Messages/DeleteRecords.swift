@@ -2,7 +2,7 @@
 
 struct DeleteRecordsRequest: WireRequest {
     typealias Response = DeleteRecordsResponse
-    static let api = API(.deleteRecords, versions: 0...2, flexibleSince: 2)
+    static let api = KafkaAPI(.deleteRecords, versions: 0...2, flexibleSince: 2)
 
     var topics: [DeleteRecordsTopic] = []
     var timeoutMilliseconds: Int32 = 0

@@ -2,7 +2,7 @@
 
 struct DeleteTopicsRequest: WireRequest {
     typealias Response = DeleteTopicsResponse
-    static let api = API(.deleteTopics, versions: 0...5, flexibleSince: 4)
+    static let api = KafkaAPI(.deleteTopics, versions: 0...5, flexibleSince: 4)
 
     var names: [String] = []
     var timeoutMilliseconds: Int32 = 0

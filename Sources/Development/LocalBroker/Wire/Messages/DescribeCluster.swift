@@ -2,7 +2,7 @@
 
 struct DescribeClusterRequest: WireRequest {
     typealias Response = DescribeClusterResponse
-    static let api = API(.describeCluster, versions: 0...0, flexibleSince: 0)
+    static let api = KafkaAPI(.describeCluster, versions: 0...0, flexibleSince: 0)
 
     var includesAuthorizedOperations: Bool = false
 

@@ -2,7 +2,7 @@
 
 struct DescribeConfigsRequest: WireRequest {
     typealias Response = DescribeConfigsResponse
-    static let api = API(.describeConfigs, versions: 0...4, flexibleSince: 4)
+    static let api = KafkaAPI(.describeConfigs, versions: 0...4, flexibleSince: 4)
 
     var resources: [DescribeConfigsResource] = []
     var includesSynonyms: Bool = false

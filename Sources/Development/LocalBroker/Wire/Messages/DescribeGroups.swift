@@ -2,7 +2,7 @@
 
 struct DescribeGroupsRequest: WireRequest {
     typealias Response = DescribeGroupsResponse
-    static let api = API(.describeGroups, versions: 0...5, flexibleSince: 5)
+    static let api = KafkaAPI(.describeGroups, versions: 0...5, flexibleSince: 5)
 
     var groupIDs: [String] = []
     var includesAuthorizedOperations: Bool = false

@@ -2,7 +2,7 @@
 
 struct DescribeProducersRequest: WireRequest {
     typealias Response = DescribeProducersResponse
-    static let api = API(.describeProducers, versions: 0...0, flexibleSince: 0)
+    static let api = KafkaAPI(.describeProducers, versions: 0...0, flexibleSince: 0)
 
     var topics: [AddPartitionsToTxnTopic] = []
 

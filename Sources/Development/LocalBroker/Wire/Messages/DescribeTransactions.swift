@@ -2,7 +2,7 @@
 
 struct DescribeTransactionsRequest: WireRequest {
     typealias Response = DescribeTransactionsResponse
-    static let api = API(.describeTransactions, versions: 0...0, flexibleSince: 0)
+    static let api = KafkaAPI(.describeTransactions, versions: 0...0, flexibleSince: 0)
 
     var transactionalIDs: [String] = []
 

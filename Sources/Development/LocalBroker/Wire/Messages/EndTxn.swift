@@ -2,7 +2,7 @@
 
 struct EndTxnRequest: WireRequest {
     typealias Response = EndTxnResponse
-    static let api = API(.endTxn, versions: 0...3, flexibleSince: 3)
+    static let api = KafkaAPI(.endTxn, versions: 0...3, flexibleSince: 3)
 
     var transactionalID: String = ""
     var producerID: Int64 = 0

@@ -4,7 +4,7 @@
 
 struct FetchRequest: WireRequest {
     typealias Response = FetchResponse
-    static let api = API(.fetch, versions: 4...12, flexibleSince: 12)
+    static let api = KafkaAPI(.fetch, versions: 4...12, flexibleSince: 12)
 
     var replicaID: Int32 = -1
     var maximumWaitMilliseconds: Int32 = 0

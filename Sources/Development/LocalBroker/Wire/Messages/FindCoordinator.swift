@@ -2,7 +2,7 @@
 
 struct FindCoordinatorRequest: WireRequest {
     typealias Response = FindCoordinatorResponse
-    static let api = API(.findCoordinator, versions: 0...4, flexibleSince: 3)
+    static let api = KafkaAPI(.findCoordinator, versions: 0...4, flexibleSince: 3)
 
     var key: String = ""
     var keyType: Int8 = 0

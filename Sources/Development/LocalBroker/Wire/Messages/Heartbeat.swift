@@ -2,7 +2,7 @@
 
 struct HeartbeatRequest: WireRequest {
     typealias Response = HeartbeatResponse
-    static let api = API(.heartbeat, versions: 0...4, flexibleSince: 4)
+    static let api = KafkaAPI(.heartbeat, versions: 0...4, flexibleSince: 4)
 
     var groupID: String = ""
     var generation: Int32 = 0

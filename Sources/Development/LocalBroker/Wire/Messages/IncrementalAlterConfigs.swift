@@ -2,7 +2,7 @@
 
 struct IncrementalAlterConfigsRequest: WireRequest {
     typealias Response = AlterConfigsResponse
-    static let api = API(.incrementalAlterConfigs, versions: 0...1, flexibleSince: 1)
+    static let api = KafkaAPI(.incrementalAlterConfigs, versions: 0...1, flexibleSince: 1)
 
     var resources: [IncrementalAlterConfigsResource] = []
     var validatesOnly: Bool = false

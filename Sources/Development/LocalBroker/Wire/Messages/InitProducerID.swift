@@ -2,7 +2,7 @@
 
 struct InitProducerIDRequest: WireRequest {
     typealias Response = InitProducerIDResponse
-    static let api = API(.initProducerID, versions: 0...4, flexibleSince: 2)
+    static let api = KafkaAPI(.initProducerID, versions: 0...4, flexibleSince: 2)
 
     var transactionalID: String? = nil
     var transactionTimeoutMilliseconds: Int32 = 0

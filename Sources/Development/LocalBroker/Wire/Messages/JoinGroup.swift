@@ -2,7 +2,7 @@
 
 struct JoinGroupRequest: WireRequest {
     typealias Response = JoinGroupResponse
-    static let api = API(.joinGroup, versions: 0...9, flexibleSince: 6)
+    static let api = KafkaAPI(.joinGroup, versions: 0...9, flexibleSince: 6)
 
     var groupID: String = ""
     var sessionTimeoutMilliseconds: Int32 = 0

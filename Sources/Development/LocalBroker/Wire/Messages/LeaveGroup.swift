@@ -2,7 +2,7 @@
 
 struct LeaveGroupRequest: WireRequest {
     typealias Response = LeaveGroupResponse
-    static let api = API(.leaveGroup, versions: 0...5, flexibleSince: 4)
+    static let api = KafkaAPI(.leaveGroup, versions: 0...5, flexibleSince: 4)
 
     var groupID: String = ""
     var memberID: String = ""

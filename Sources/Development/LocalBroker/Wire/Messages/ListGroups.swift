@@ -2,7 +2,7 @@
 
 struct ListGroupsRequest: WireRequest {
     typealias Response = ListGroupsResponse
-    static let api = API(.listGroups, versions: 0...4, flexibleSince: 3)
+    static let api = KafkaAPI(.listGroups, versions: 0...4, flexibleSince: 3)
 
     var states: [String] = []
 

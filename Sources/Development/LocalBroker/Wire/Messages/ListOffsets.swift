@@ -3,7 +3,7 @@
 
 struct ListOffsetsRequest: WireRequest {
     typealias Response = ListOffsetsResponse
-    static let api = API(.listOffsets, versions: 1...7, flexibleSince: 6)
+    static let api = KafkaAPI(.listOffsets, versions: 1...7, flexibleSince: 6)
 
     var replicaID: Int32 = -1
     var isolationLevel: Int8 = 0

@@ -2,7 +2,7 @@
 
 struct ListTransactionsRequest: WireRequest {
     typealias Response = ListTransactionsResponse
-    static let api = API(.listTransactions, versions: 0...1, flexibleSince: 0)
+    static let api = KafkaAPI(.listTransactions, versions: 0...1, flexibleSince: 0)
 
     var states: [String] = []
     var producerIDs: [Int64] = []

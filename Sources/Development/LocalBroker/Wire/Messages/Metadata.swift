@@ -2,7 +2,7 @@
 
 struct MetadataRequest: WireRequest {
     typealias Response = MetadataResponse
-    static let api = API(.metadata, versions: 0...12, flexibleSince: 9)
+    static let api = KafkaAPI(.metadata, versions: 0...12, flexibleSince: 9)
 
     var topics: [MetadataTopic]? = nil
     var allowsAutoTopicCreation: Bool = true

@@ -2,7 +2,7 @@
 
 struct OffsetCommitRequest: WireRequest, OffsetCommitLayout {
     typealias Response = OffsetCommitResponse
-    static let api = API(.offsetCommit, versions: 2...8, flexibleSince: 8)
+    static let api = KafkaAPI(.offsetCommit, versions: 2...8, flexibleSince: 8)
     static let leaderEpochSince: Int16 = 6
 
     var groupID: String = ""

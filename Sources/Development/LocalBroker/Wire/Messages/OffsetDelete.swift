@@ -2,7 +2,7 @@
 
 struct OffsetDeleteRequest: WireRequest {
     typealias Response = OffsetDeleteResponse
-    static let api = API(.offsetDelete, versions: 0...0, flexibleSince: .max)
+    static let api = KafkaAPI(.offsetDelete, versions: 0...0, flexibleSince: .max)
 
     var groupID: String = ""
     var topics: [OffsetDeleteTopic] = []

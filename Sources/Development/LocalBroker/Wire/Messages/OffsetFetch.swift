@@ -2,7 +2,7 @@
 
 struct OffsetFetchRequest: WireRequest {
     typealias Response = OffsetFetchResponse
-    static let api = API(.offsetFetch, versions: 1...8, flexibleSince: 6)
+    static let api = KafkaAPI(.offsetFetch, versions: 1...8, flexibleSince: 6)
 
     var groupID: String = ""
     var topics: [OffsetFetchTopic]? = nil

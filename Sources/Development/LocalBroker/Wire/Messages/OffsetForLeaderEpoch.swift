@@ -3,7 +3,7 @@
 
 struct OffsetForLeaderEpochRequest: WireRequest {
     typealias Response = OffsetForLeaderEpochResponse
-    static let api = API(.offsetForLeaderEpoch, versions: 2...4, flexibleSince: 4)
+    static let api = KafkaAPI(.offsetForLeaderEpoch, versions: 2...4, flexibleSince: 4)
 
     var replicaID: Int32 = -2
     var topics: [OffsetForLeaderTopic] = []

@@ -4,7 +4,7 @@
 
 struct ProduceRequest: WireRequest {
     typealias Response = ProduceResponse
-    static let api = API(.produce, versions: 0...9, flexibleSince: 9)
+    static let api = KafkaAPI(.produce, versions: 0...9, flexibleSince: 9)
 
     var transactionalID: String? = nil
     var acks: Int16 = 0

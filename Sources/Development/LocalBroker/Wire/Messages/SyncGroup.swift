@@ -2,7 +2,7 @@
 
 struct SyncGroupRequest: WireRequest {
     typealias Response = SyncGroupResponse
-    static let api = API(.syncGroup, versions: 0...5, flexibleSince: 4)
+    static let api = KafkaAPI(.syncGroup, versions: 0...5, flexibleSince: 4)
 
     var groupID: String = ""
     var generation: Int32 = 0

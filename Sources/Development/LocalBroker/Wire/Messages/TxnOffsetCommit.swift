@@ -2,7 +2,7 @@
 
 struct TxnOffsetCommitRequest: WireRequest, OffsetCommitLayout {
     typealias Response = TxnOffsetCommitResponse
-    static let api = API(.txnOffsetCommit, versions: 0...3, flexibleSince: 3)
+    static let api = KafkaAPI(.txnOffsetCommit, versions: 0...3, flexibleSince: 3)
     static let leaderEpochSince: Int16 = 2
 
     var transactionalID: String = ""

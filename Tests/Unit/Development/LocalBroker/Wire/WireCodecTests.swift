@@ -44,7 +44,7 @@ struct WireCodecTests {
 
     @Test("messages with default values round-trip in every version")
     func defaults() throws {
-        for api in API.all { try #require(API.find(api.key.rawValue)?.versions == api.versions) }
+        for api in KafkaAPI.all { try #require(KafkaAPI.find(api.key.rawValue)?.versions == api.versions) }
         try roundTripDefaults(ApiVersionsRequest.self)
         try roundTripDefaults(AddOffsetsToTxnRequest.self)
         try roundTripDefaults(AddPartitionsToTxnRequest.self)

@@ -2,7 +2,7 @@
 // the same way as Apache Kafka. The fields of each API are defined in a file under Messages/.
 
 /// The key, supported versions and encoding of one Kafka API.
-struct API: Sendable {
+struct KafkaAPI: Sendable {
     var key: APIKey
     /// The versions that the broker supports and advertises.
     var versions: ClosedRange<Int16>
@@ -20,7 +20,7 @@ struct API: Sendable {
     /// All supported APIs, sorted by key.
     static let all = table.sorted { $0.key.rawValue < $1.key.rawValue }
 
-    private static let table: [API] = [
+    private static let table: [KafkaAPI] = [
         ProduceRequest.api, FetchRequest.api, ListOffsetsRequest.api, MetadataRequest.api,
         OffsetCommitRequest.api, OffsetFetchRequest.api, FindCoordinatorRequest.api, JoinGroupRequest.api,
         HeartbeatRequest.api, LeaveGroupRequest.api, SyncGroupRequest.api, DescribeGroupsRequest.api,
@@ -34,7 +34,7 @@ struct API: Sendable {
 
     private static let byKey = Dictionary(uniqueKeysWithValues: all.map { ($0.key, $0) })
 
-    static func find(_ key: Int16) -> API? { APIKey(rawValue: key).flatMap { byKey[$0] } }
+    static func find(_ key: Int16) -> KafkaAPI? { APIKey(rawValue: key).flatMap { byKey[$0] } }
 }
 
 /// The numeric keys of the Kafka APIs that this broker supports.
