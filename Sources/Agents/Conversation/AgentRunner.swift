@@ -63,13 +63,7 @@ struct AgentRunner: Sendable {
     // MARK: The tasks of a conversation
 
     func callTool(_ task: ToolTask, _ context: AgentContext) async throws -> ToolTask.Reply {
-        let tools: [AgentTool]
-        do {
-            tools = try await allTools(context)
-        } catch let error as OrchestraError where error.isDefiniteRejection && task.resolution == nil {
-            return .ended(result: .failed(Secrets.shared.redacting(error.message)))
-        }
-        return try await task.run(among: tools, context: context)
+        try await task.run(among: allTools(context), context: context)
     }
 
     func planPublicCall(_ task: PlanTask, _ context: AgentContext) async throws -> ToolPlan {

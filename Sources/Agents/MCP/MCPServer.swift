@@ -172,7 +172,12 @@ package actor MCPServer {
                 isRejected ? .invalidArgument : .outcomeUnknown,
                 "The MCP server returned an error for \(name ?? method): \(error["message"]?.text ?? error.jsonText)")
         }
-        return answer["result"] ?? [:]
+        guard let result = answer["result"] else {
+            throw OrchestraError(
+                .outcomeUnknown, "The response to \(name ?? method) is not from an MCP server.",
+                nextStep: "Check the server's URL, and that no proxy answers in its place.")
+        }
+        return result
     }
 
     private static let client: JSONValue = ["name": "orchestra", "version": "1"]

@@ -97,13 +97,13 @@ extension MCPServer {
 extension ServerTools {
     /// Returns the policy that applies to a tool, or `nil` if no entry includes the tool.
     ///
-    /// Entries that name the tool take precedence over an entry for all tools. If several name it, one that requires an
-    /// approval applies, so that another entry cannot hide the approval.
+    /// Entries that name the tool take precedence over an entry for all tools. If several name it, their policies are
+    /// combined, so that no entry can hide another's approval or budget.
     static func policy(of tool: String, among entries: [ServerTools]) -> (@Sendable (MCPToolCall) -> ToolPolicy)? {
         let naming = entries.filter { $0.only?.contains(tool) == true }
         let candidates = naming.isEmpty ? entries.filter { $0.only == nil } : naming
         guard let first = candidates.first else { return nil }
-        return { call in candidates.lazy.map { $0.policy(call) }.first { !$0.approvals.isEmpty } ?? first.policy(call) }
+        return { call in candidates.dropFirst().reduce(first.policy(call)) { $0.combined(with: $1.policy(call)) } }
     }
 
     /// Returns unique tool names that model providers accept: 1 to 64 characters from `A-Z a-z 0-9 _ -`. Providers

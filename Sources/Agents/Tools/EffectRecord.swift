@@ -70,7 +70,7 @@ package struct EffectRecord: ErasableGrain, Codable, BuiltInGrain {
         var runner: String
         var arguments: String
         /// A run that had no effect, according to an operator. The verdict does not apply to any later run.
-        var undone: String?
+        var runWithoutEffect: String?
         /// The owner id of the user for whom the tool runs, if that user is authenticated.
         var user: String?
         /// The id of the outermost conversation for which the tool runs.
@@ -163,15 +163,15 @@ package struct EffectRecord: ErasableGrain, Codable, BuiltInGrain {
             // After a takeover, no run can guarantee that the earlier attempt had no effect.
             firstAttemptRun = nil
         }
-        let isUndone = reservation.undone != nil && reservation.undone == lastStartedRun
+        let hadNoEffect = reservation.runWithoutEffect != nil && reservation.runWithoutEffect == lastStartedRun
         runner = reservation.runner
         isHeld = true
         pollCounts = [:]
-        guard isFreeOrOwn || isUndone else {
+        guard isFreeOrOwn || hadNoEffect else {
             return .unclear(
                 run: lastStartedRun, isOld: firstAttemptTime.map { now >= $0 + EffectRecord.idempotencyWindow } ?? true)
         }
-        if isUndone || firstAttemptTime == nil {
+        if hadNoEffect || firstAttemptTime == nil {
             firstAttemptTime = now
             firstAttemptRun = reservation.runner
         }

@@ -22,6 +22,8 @@ struct EffectRun {
     /// The unique id of this run. The task id is not enough, because two workers can have the same task after a
     /// rebalance.
     let runner = UUID().uuidString
+    /// Whether this run repeats one whose outcome is unknown.
+    var isRepetition = false
 
     /// A run that may or may not have applied the effect.
     private struct UnclearRun {
@@ -41,9 +43,9 @@ struct EffectRun {
     /// - Parameter resolution: A person's answer about an earlier run, if there is one.
     /// - Throws: ``ToolError`` if this call had no effect.
     func reply(after resolution: ToolTask.Resolution? = nil) async throws -> ToolTask.Reply {
-        let undoneRun = resolution?.choice == .happened ? nil : resolution?.run
+        let runWithoutEffect = resolution?.choice == .happened ? nil : resolution?.run
         while true {
-            switch try await reserve(undone: undoneRun) {
+            switch try await reserve(runWithoutEffect: runWithoutEffect) {
             case .begin:
                 guard let resolution else { return try await run() }
                 return try await follow(resolution)
@@ -95,6 +97,9 @@ struct EffectRun {
             guard case .unclear(let run, let isOld) = loss.status else { return try await reply() }
             // This run has the reservation again, but the effect may have been applied in the meantime.
             return try await reconcile(UnclearRun(id: run, isOld: isOld))
+        } catch  where error.isRefusal && isRepetition {
+            try await settle(.unknown)
+            return .ended(result: .retryRefused(error))
         } catch let rejection as ToolError {
             try await settle(.notApplied)
             throw rejection
@@ -160,7 +165,11 @@ struct EffectRun {
                 try await settle(.unknown)
                 return .unknown(run: run.id, error: EffectRun.explanation(of: run))
             }
-            guard let failure = run.failure else { return try await reply() }
+            guard let failure = run.failure else {
+                var repetition = self
+                repetition.isRepetition = true
+                return try await repetition.reply()
+            }
             // If the receiver has responded with an error, it did not apply the effect.
             let isRejected = (failure as? OrchestraError)?.isDefiniteRejection == true
             try await settle(isRejected ? .notApplied : .unknown)
@@ -175,7 +184,7 @@ struct EffectRun {
         _ = context.citations.take()
         do {
             return try await call.reconcile(context)
-        } catch  where error is ToolError || (error as? OrchestraError)?.isDefiniteRejection == true {
+        } catch  where error.isRefusal {
             // These errors would report that the call has failed, but they say nothing about the earlier run.
             context.kernel.logger.warning("A tool could not reconcile its effect", metadata: ["error": "\(error)"])
             return .unknown
@@ -195,10 +204,12 @@ struct EffectRun {
 
     // MARK: The record
 
-    private func reserve(undone: String? = nil) async throws(OrchestraError) -> EffectRecord.ReservationResult {
+    private func reserve(runWithoutEffect: String? = nil) async throws(OrchestraError) -> EffectRecord.ReservationResult
+    {
         try await record.send(
             EffectRecord.Reserve(
-                runner: runner, arguments: call.arguments, undone: undone, user: context.caller.ownerID,
+                runner: runner, arguments: call.arguments, runWithoutEffect: runWithoutEffect,
+                user: context.caller.ownerID,
                 conversation: context.task.conversationID))
     }
 
@@ -238,6 +249,11 @@ struct EffectRun {
         await charge?.settle(outcome)
         _ = try await record.send(settle, timeout: .seconds(30))
     }
+}
+
+extension Error {
+    /// Whether the error reports that the attempt that threw it had no effect.
+    var isRefusal: Bool { self is ToolError || (self as? OrchestraError)?.isDefiniteRejection == true }
 }
 
 extension OrchestraError {

@@ -98,7 +98,8 @@ public struct ToolError: Error, Sendable, CustomStringConvertible {
 public struct ToolContext: Sendable {
     /// The id of the conversation that made the call.
     public var conversationID: String { task.workflowID }
-    /// A key that is unique to the effect and identical in every attempt, or `nil` if the call is read-only.
+    /// A key that is unique to the effect and identical in every attempt, or `nil` if the call is read-only
+    /// and has no amount.
     ///
     /// Pass it to a server in the `Idempotency-Key` header, or to a grain as the request id.
     public let idempotencyKey: String?

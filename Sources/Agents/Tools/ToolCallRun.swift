@@ -86,14 +86,14 @@ struct ToolCallRun {
     }
 
     /// Runs the middleware for tool results. It can change or withhold the content, but not the outcome.
-    private mutating func review(_ original: ToolResult) async throws -> ToolResult {
+    private mutating func review(_ original: ToolResult, named name: String? = nil) async throws -> ToolResult {
         guard plan.reviews.contains(.toolResult) else { return original }
         var result = original
         let reason: String
         do {
             let review = try await MiddlewareReview(
                 ReviewTask(stage: .toolResult, subject: MiddlewareSubject(result.content, call: call)),
-                name: "the result of \(firstStep)", of: conversation, context)
+                name: name ?? "the result of \(firstStep)", of: conversation, context)
             decisions += review.decisions
             guard case .reject(let text) = review.verdict else {
                 result.content = review.subject.content
@@ -132,6 +132,7 @@ struct ToolCallRun {
             name: call.name, callID: "\(execution.plannedBy)/\(firstStep)", arguments: call.arguments,
             origin: conversation.origin)
         var pendingApproval = call.arguments == plannedArguments ? execution.approval : nil
+        var plannedArguments = plannedArguments
         var approvalCount = 0
         var step = firstStep
         while true {
@@ -142,18 +143,26 @@ struct ToolCallRun {
                 }
                 if let replacement = try await request(approval, for: &task, before: step) { return replacement }
             }
-            // If the policy is not known here, assume the strictest one.
-            let kind = task.arguments == plannedArguments ? execution.kind : .once
+            // Other arguments may have a stricter policy. A failed lookup must still not wait for an operator.
+            let stricterKind: ToolPolicy.Kind = execution.kind == .readOnly ? .idempotent : .once
+            let kind = task.arguments == plannedArguments ? execution.kind : stricterKind
             switch try await send(task, to: execution.handler, kind: kind, step: step) {
             case .ended(let result, let notifications):
                 if !notifications.isEmpty { try await context.publish(notifications, step: "notifications of \(step)") }
                 return result
             case .needsApproval(let approval):
+                // The text that the approver sees must be the text that runs.
+                if task.arguments == plannedArguments { plannedArguments = approval.arguments }
+                call.arguments = approval.arguments
+                task.adoptCanonicalArguments(of: approval)
                 pendingApproval = approval
             case .paused:
                 try await context.waitUntilResumed(task.name, step: "pause of \(step)")
             case .unknown(let run, let error):
-                let answer = try await requestResolution(of: task, error: error, step: step)
+                // The requester sees the error, so it passes through the same middleware as a result.
+                let shown = try await review(
+                    ToolResult(outcome: .unknown, content: "\(error)"), named: "the error of \(step)")
+                let answer = try await requestResolution(of: task, error: shown.content.text, step: step)
                 guard let choice = answer.resolution else { return .unknown("No operator resolved it in time.") }
                 task.resolution = ToolTask.Resolution(choice: choice, run: run, note: answer.note)
             }

@@ -22,8 +22,11 @@ public import OrchestraWorkflows
 /// replace it.
 public struct ToolPolicy: Sendable {
     /// Whether a call may run again while the outcome of an earlier run is unknown.
-    enum Kind: String, Codable, Sendable {
+    enum Kind: String, Codable, Sendable, Comparable {
         case readOnly, idempotent, once
+
+        /// Orders the kinds by the care that a repetition needs.
+        static func < (left: Kind, right: Kind) -> Bool { left != right && (left == .readOnly || right == .once) }
     }
 
     /// A budget, and the approval that a call needs if the budget cannot cover it.
@@ -163,7 +166,21 @@ public struct ToolPolicy: Sendable {
 
 extension ToolPolicy {
     /// Whether runs must coordinate through an ``EffectRecord``. Otherwise the journal of the call's step is enough.
-    var needsRecord: Bool { kind == .once || identity != nil || spendingLimit != nil }
+    var needsRecord: Bool { kind == .once || identity != nil || spendingLimit != nil || !approvals.isEmpty }
+
+    /// Returns a policy that is as strict as both this one and another. If both have a subject, an amount or a budget,
+    /// this one's applies.
+    func combined(with other: ToolPolicy) -> ToolPolicy {
+        var policy = ToolPolicy(kind: max(kind, other.kind), identity: identity ?? other.identity)
+        policy.amount = amount ?? other.amount
+        policy.spendingLimit = spendingLimit ?? other.spendingLimit
+        policy.approvals = approvals + other.approvals.filter { !approvals.contains($0) }
+        // Only one budget can be charged. To be safe, the call counts as exceeding the other one.
+        if let ignored = other.spendingLimit, ignored.budget != policy.spendingLimit?.budget {
+            policy.approvals.append(ignored.approval)
+        }
+        return policy
+    }
 
     /// Returns the effect of a call, or `nil` if the call is read-only and free.
     ///

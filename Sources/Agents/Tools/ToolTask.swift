@@ -58,10 +58,21 @@ struct ToolTask: ConversationTask {
         approvals = []
     }
 
+    /// Replaces the arguments with their canonical text. The call is the same, so its approvals still count.
+    mutating func adoptCanonicalArguments(of approval: PendingApproval) { arguments = approval.arguments }
+
     /// Checks the call against its policy, and runs it.
     func run(among tools: [AgentTool], context: AgentContext) async throws -> Reply {
+        if let resolution, resolution.choice == .happened, !tools.contains(where: { $0.name == name }) {
+            return .ended(result: .succeeded(resolution.confirmation))
+        }
+        // If the tool has been removed since the plan, an earlier attempt may have run it. The task must then fail, so
+        // that the conversation derives the outcome from the planned policy.
+        let tool = try tools.named(name)
+        // The same applies if a new version of the tool rejects the arguments of a retry.
+        if context.attempt > 1 { _ = try tool.decodeCall(arguments) }
         do {
-            var call = try tools.named(name).decodeCall(arguments)
+            var call = try tool.decodeCall(arguments)
             // The policy is evaluated here, on the arguments that will run, regardless of the earlier plan.
             if let missing = call.policy.approvals.first(where: { !isApproved($0) }) {
                 return .needsApproval(approval: PendingApproval(requirement: missing, arguments: call.arguments))
@@ -116,8 +127,12 @@ struct ToolTask: ConversationTask {
             case .retry: break
             }
         }
-        let result = await context.result(with: try await call.run(context))
-        return .ended(result: result, notifications: context.notifications.take())
+        do {
+            let result = await context.result(with: try await call.run(context))
+            return .ended(result: result, notifications: context.notifications.take())
+        } catch  where error.isRefusal && call.policy.kind != .readOnly && context.task.attempt > 1 {
+            return .ended(result: .retryRefused(error))
+        }
     }
 }
 
@@ -128,6 +143,13 @@ extension ToolTask.Resolution {
     var failure: ToolResult { .failed("An operator confirmed that the action failed\(noteSuffix)") }
 
     private var noteSuffix: String { note.map { ": \($0)" } ?? "." }
+}
+
+extension ToolResult {
+    /// Returns the result of a call whose retry was refused. That says nothing about the attempt before it.
+    static func retryRefused(_ error: any Error) -> ToolResult {
+        .unknown(Secrets.shared.redacting("An attempt ended without a result, and the retry failed: \(error)"))
+    }
 }
 
 extension ToolContext {

@@ -140,7 +140,9 @@ package enum AgentFiles {
         var stated = try entry["effect"]?.choice([
             ("readOnly", ToolPolicy.readOnly), ("idempotent", .idempotentPerCall), ("once", .oncePerCall),
         ])
-        if try entry["idempotent"]?.boolean() == true { stated = .idempotentPerCall }
+        if let isIdempotent = try entry["idempotent"]?.boolean() {
+            stated = isIdempotent ? .idempotentPerCall : .oncePerCall
+        }
         // A tool that needs an approval is assumed to have a side effect, whatever its server claims.
         if let approval = entry["approval"] { stated = try requiring(approval, in: stated ?? .oncePerCall) }
         return { [stated] call in stated ?? call.annotatedPolicy }

@@ -97,9 +97,10 @@ struct ApprovalButtons: Sendable {
                     "custom_id": .string("\(button.rawValue):\(key):\(request.fingerprint)"),
                 ]
             }
-            let row: JSONValue = ["type": 1, "components": .array(buttons)]
+            // Discord rejects an empty row.
+            let rows: JSONValue = buttons.isEmpty ? [] : [["type": 1, "components": .array(buttons)]]
             let nonce = digest(key, request.approvers, "\(request.since.millisecondsSinceEpoch)")
-            posted = try await bot.api.post(content, to: channel, nonce: nonce, ["components": [row]])
+            posted = try await bot.api.post(content, to: channel, nonce: nonce, ["components": rows])
         }
         let post = ApprovalPrompt.Post(
             channel: channel, message: posted?["id"]?.stringValue ?? "", approvers: request.approvers)
@@ -184,11 +185,11 @@ extension ApprovalPrompt.Request {
     /// Identifies the text that a button approves, because a later workflow can reuse the request's id.
     fileprivate var fingerprint: String { digest(title, details) }
 
-    /// The answers that the message offers. If it does not show the whole request, only the answer that runs nothing
-    /// remains.
+    /// The answers that the message offers. If it does not show the whole request, only a rejection remains.
+    /// Every answer about an unknown outcome can let the action run again or be left undone, so none remains.
     fileprivate var buttons: [ApprovalButtons.Button] {
         if error == nil { return rendered.isComplete ? [.approve, .reject] : [.reject] }
-        return rendered.isComplete ? [.happened, .retry, .failed] : [.failed]
+        return rendered.isComplete ? [.happened, .retry, .failed] : []
     }
 
     /// The message's content, and whether it shows the whole request. Only a complete request can be approved.
@@ -204,7 +205,11 @@ extension ApprovalPrompt.Request {
         let whole = content(title, details)
         if !isTruncated, whole.utf16.count <= maximumMessageLength - Self.outcomeLength { return (whole, true) }
         let start = content(String(title.unicodeScalars.prefix(200)), String(details.unicodeScalars.prefix(450)) + "…")
-        return (start + "\nThe request is too long for Discord. To approve it, open Orchestra's web UI.", false)
+        return (
+            start
+                + "\nThe request is too long for Discord. To \(error == nil ? "approve" : "answer") it, open Orchestra's web UI.",
+            false
+        )
     }
 }
 

@@ -1,3 +1,4 @@
+import Logging
 import OrchestraCore
 import OrchestraHTTPClient
 import OrchestraTestSupport
@@ -47,6 +48,17 @@ import Testing
             _ = try await ask(connection)
             #expect(try await ask(connection) == nil)
             #expect(!connection.isClosed)
+        }
+    }
+
+    @Test func loginPageOfAProxyIsNotASuccess() async throws {
+        let page = ScriptedServer.Step.response(
+            status: 200, headers: [("Content-Type", "text/html")], body: "<p>Log in")
+        try await ScriptedServer(Array(repeating: page, count: 5)).run { url in
+            let http = HTTPClient()
+            let server = MCPServer("shop", at: url, internalHosts: [], http: http, logger: Logger(label: "test"))
+            await #expect(throws: OrchestraError.self) { try await server.call("refund", [:], timeout: .seconds(20)) }
+            await http.close()
         }
     }
 

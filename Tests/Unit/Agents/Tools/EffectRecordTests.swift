@@ -91,7 +91,7 @@ import Testing
         }
         await #expect(throws: OrchestraError.self) { try await pay() }
         try await cluster.advance(by: .hours(1))
-        await #expect(throws: ToolError.self) { try await pay() }
+        #expect(try await pay() == .ended(result: .retryRefused(ToolError("closed for today"))))
         try await cluster.advance(by: .days(2))
         guard case .unknown = try await pay() else {
             Issue.record("No operator verdict was requested.")

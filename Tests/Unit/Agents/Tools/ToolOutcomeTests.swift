@@ -50,7 +50,34 @@ import Testing
         }
     }
 
+    /// Loses the connection in its first run, and is refused in every later one.
+    struct Book: Tool {
+        static let description = "Books a room."
+        var room: String?
+        var throwsToolError: Bool?
+
+        func policy() -> ToolPolicy { room.map { .idempotent("book", subject: $0) } ?? .idempotentPerCall }
+
+        func run(_ context: ToolContext) async throws -> String {
+            let grain = try context.cluster.grain(Bank.Account.self, key: "bookings")
+            _ = try await grain.send(Bank.Account.Pay(cents: 1))
+            if try await grain.query(Bank.Account.Read()).value.payments.count > 1 {
+                throw throwsToolError == true ? ToolError("Slow down.") : OrchestraError(.conflict, "It is taken.")
+            }
+            throw OrchestraError(.outcomeUnknown, "The hotel closed the connection.")
+        }
+    }
+
+    struct Look: Tool {
+        static let description = "Looks for a text in an index that is down."
+        var text: String
+
+        func policy() -> ToolPolicy { .readOnly }
+        func run(_ context: ToolContext) throws -> String { throw OrchestraError(.unavailable, "The index is down.") }
+    }
+
     private static let tools: [AgentTool] = [
+        .tool(Book.self, isPublic: true), .tool(Look.self),
         .tool(Say.self, isPublic: true), .tool(Wire.self, isPublic: true), .tool(Bank.Pay.self, isPublic: true),
     ]
 
@@ -91,6 +118,11 @@ import Testing
 
     @Test(arguments: [#"{"text":""}"#, #"{"txt":"a"}"#]) func directCallFails(arguments: String) async throws {
         #expect(try await directOutcome(of: "say", arguments) == .failed)
+    }
+
+    @Test(arguments: ["{}", #"{"room":"7"}"#, #"{"throwsToolError":true}"#, #"{"room":"7","throwsToolError":true}"#])
+    func refusedRetryIsUnknown(arguments: String) async throws {
+        #expect(try await directOutcome(of: "book", arguments) == .unknown)
     }
 
     // MARK: Transcripts and evaluations
@@ -164,6 +196,25 @@ import Testing
         _ = try await run.result()
         #expect(try await outcomes(of: run.id, in: cluster) == [outcome])
         #expect(try await cluster.account("a").payments.count == runs)
+    }
+
+    @Test func errorOfAnUnknownOutcomePassesThroughMiddleware() async throws {
+        let secrets = Middleware.toolResult("secrets") { _, _, _ in .reject("It is secret.") }
+        let cluster = try await makeCluster(middleware: [secrets])
+        _ = try await ask(#"wire {"account":"a"}"#, in: cluster)
+        let kind = try await cluster.pendingRequest().kind
+        #expect(kind != .approval && !"\(kind)".contains("The bank"))
+    }
+
+    @Test func failedLookupWithChangedArgumentsAsksNobody() async throws {
+        let redaction = Middleware.toolCall("redaction") { _, _ in
+            .change(#"{"text":"[name]"}"#)
+        }
+        let cluster = try await makeCluster(middleware: [redaction])
+        let run = try await ask(#"look {"text":"Ada"}"#, in: cluster)
+        _ = try await run.result()
+        #expect(try await !cluster.client.history(of: run.id).steps.contains { $0.request.kind == .approval })
+        #expect(try await outcomes(of: run.id, in: cluster) == [.unknown])
     }
 
     @Test func failedResolutionFreesTheEffectAndItsBudget() async throws {

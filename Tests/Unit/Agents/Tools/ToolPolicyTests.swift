@@ -101,4 +101,19 @@ import Testing
         }
         #expect(["ship", "find", "refund"].map(kind) == [.idempotent, .readOnly, .once])
     }
+
+    @Test func entriesThatNameTheSameToolAreCombined() throws {
+        let budget = Budget(name: "refunds", limit: .units(10))
+        let entries: [AgentTool] = [
+            .mcp("shop", only: ["refund"], policy: .idempotentPerCall.requiringApproval(from: "a", timeout: .hours(1))),
+            .mcp(
+                "shop", only: ["refund", "ship"],
+                policy: .once("refund", subject: "17").requiringApproval(from: "b", timeout: .hours(1))
+                    .costing(.units(1), from: budget, overBudgetApprovers: "c", timeout: .hours(1))),
+        ]
+        let call = MCPToolCall(name: "refund", arguments: [:], annotatedPolicy: .readOnly)
+        let policy = try #require(ServerTools.policy(of: "refund", among: entries.compactMap(\.server))?(call))
+        #expect(policy.kind == .once && policy.approvals.map(\.approvers) == ["a", "b"])
+        #expect(policy.spendingLimit?.budget == budget && policy.effect(ofTool: "refund", call: "1")?.subject == "17")
+    }
 }

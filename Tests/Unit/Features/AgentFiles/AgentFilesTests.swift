@@ -74,7 +74,7 @@ import Testing
 
     @Test(arguments: [
         ("", ToolPolicy.Kind.readOnly), (", effect: once", .once), (", effect: idempotent", .idempotent),
-        (", idempotent: true", .idempotent), (", approval: leads", .once),
+        (", idempotent: true", .idempotent), (", idempotent: false", .once), (", approval: leads", .once),
         (", approval: leads, effect: readOnly", .readOnly),
     ])
     func fileTakesPrecedenceOverTheAnnotationsOfAServer(_ keys: String, kind: ToolPolicy.Kind) throws {
