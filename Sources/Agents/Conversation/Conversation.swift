@@ -113,7 +113,7 @@ public struct Conversation: Workflow, InternalProperties {
         } catch  where error is OrchestraError || error is StepInterrupted {
             next.successor = successor
         }
-        next.summary = turn.summary
+        next.summary = turn.overview
         try await context.continueAsNew(with: next)
     }
 

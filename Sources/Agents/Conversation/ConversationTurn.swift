@@ -32,7 +32,7 @@ struct ConversationTurn {
     /// The tokens that the turn has used, even if it fails.
     private(set) var usage: TokenUsage?
     /// The overview for conversation lists, including this turn.
-    private(set) var summary: ConversationOverview
+    private(set) var overview: ConversationOverview
     private let messageID: String
     private let context: WorkflowContext
     /// The caller's messages, as the middleware has changed them so far.
@@ -47,7 +47,7 @@ struct ConversationTurn {
         self.conversation = conversation
         messageID = incoming.id
         self.context = context
-        summary = conversation.summary ?? ConversationOverview()
+        overview = conversation.summary ?? ConversationOverview()
         if conversation.origin == nil, incoming.id != context.id {
             self.conversation.origin = Origin(messageID: incoming.id)
         }
@@ -60,12 +60,12 @@ struct ConversationTurn {
     mutating func answer() async throws -> ChatMessage {
         // A caller can send any name, and the first task then reports that the agent does not exist.
         try? context.setSearchAttribute(conversation.agent, for: ConversationOverview.agentAttribute)
-        summary.begin(with: inputs.last?.content ?? "")
-        try context.setQueryValue(summary, for: ConversationOverview.queryName)
+        overview.begin(with: inputs.last?.content ?? "")
+        try context.setQueryValue(overview, for: ConversationOverview.queryName)
         defer {
-            summary.usage = summary.usage + usage
-            // If the summary has grown too large, the overview keeps the earlier one. That must not fail the answer.
-            try? context.setQueryValue(summary, for: ConversationOverview.queryName)
+            overview.usage = overview.usage + usage
+            // If the overview has grown too large, queries keep the earlier one. That must not fail the answer.
+            try? context.setQueryValue(overview, for: ConversationOverview.queryName)
         }
         do {
             do {

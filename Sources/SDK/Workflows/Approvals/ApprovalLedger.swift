@@ -2,7 +2,7 @@ import OrchestraCore
 import OrchestraGrains
 import OrchestraRecords
 
-/// Remembers a workflow's approval requests across its executions, and lists and finds the pending ones.
+/// Remembers a workflow's approval requests across its executions.
 struct ApprovalLedger: Sendable {
     /// The number of approval step names that a workflow remembers. Beyond it, every name counts as reused.
     private static let rememberedNames = 256

@@ -183,7 +183,7 @@ struct RunSupervisor: Sendable {
     }
 
     /// Lifts the suspension, so that the function can be tried again.
-    mutating func retry() {
+    mutating func liftSuspension() {
         suspension = nil
         isRetryingSuspension = true
     }

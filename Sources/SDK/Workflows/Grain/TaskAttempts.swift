@@ -41,7 +41,7 @@ struct TaskAttempts {
         case completes(StepCompletion)
         /// Another attempt is scheduled.
         case retries
-        /// The result is a duplicate, or its step has ended.
+        /// The failure is a duplicate, or its attempt was replaced.
         case obsolete
     }
 

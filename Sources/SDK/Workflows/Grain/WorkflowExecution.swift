@@ -67,7 +67,7 @@ struct WorkflowExecution: Sendable {
     }
 
     var isCancelled: Bool { cancelledAt != nil }
-    /// Whether the function has received an event. One that continues as new after each signal is then busy with one.
+    /// Whether this execution has received an event. For a conversation, this means that it is answering a message.
     var hasEvents: Bool { eventCount > 0 }
 
     func replayOrigin(of workflow: WorkflowInstance) -> GetReplayOrigin.Reply {
@@ -125,7 +125,7 @@ struct WorkflowExecution: Sendable {
         }
         if supervisor.suspension != nil {
             guard isCheck else { return false }
-            supervisor.retry()
+            supervisor.liftSuspension()
         }
         // The workflow waits while its tenant is far over its storage quota. A cancelled workflow must be able to end.
         guard let reason = turn.quotaSuspension, !isCancelled, !freesStorage(workflow, turn) else { return true }
@@ -251,7 +251,7 @@ struct WorkflowExecution: Sendable {
         let hasUnread = inbox.contains(signalNamed: signal.signal)
         if original.ifBusy == .reject, hasEvents || hasUnread {
             throw OrchestraError(
-                .conflict, "\"\(turn.key)\" is still answering an earlier message.",
+                .conflict, "The conversation \"\(turn.key)\" is still answering an earlier message.",
                 nextStep: "Send the message again after the answer, or set ifBusy to queue or interrupt.")
         }
         if original.ifBusy == .interrupt, hasEvents, !isCancelled {

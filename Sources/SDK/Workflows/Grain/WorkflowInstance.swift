@@ -2,7 +2,7 @@ import OrchestraCore
 import OrchestraGrains
 import OrchestraRecords
 
-/// The part of a workflow's state that outlasts resets and continue-as-new: what it is, whose it is, and how it ended.
+/// The part of a workflow's state that does not belong to one execution: its name, owner, status and result.
 struct WorkflowInstance: Sendable {
     /// The bytes that are reserved for the envelope and other fields, next to an output in the state or a signal in the
     /// journal.

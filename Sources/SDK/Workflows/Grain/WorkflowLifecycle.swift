@@ -155,7 +155,7 @@ extension WorkflowGrain {
         workflow.startedAt = max(event.startAt ?? turn.now, turn.now)
         workflow.tracer.traceParent = event.traceParent
         workflow.inputDigest = event.inputDigest
-        // A partition's time never goes back, and an id is free again only after its retention time.
+        // A partition's time never goes back, so a later run under the same id gets another run id.
         workflow.runID = String(turn.now.millisecondsSinceEpoch, radix: 36)
         let owner = try event.caller.map { try Caller(encoded: $0) } ?? turn.identity
         workflow.access = WorkflowAccess(owner: owner, requesters: command?.requesters ?? [])
