@@ -50,8 +50,8 @@ public struct BatchOperation: Workflow {
     }
 
     package enum Subject: Codable, Sendable {
-        case workflows(WorkflowFilter, Action)
-        case user(String)
+        case workflows(filter: WorkflowFilter, action: Action)
+        case user(name: String)
         case tenant
     }
 
@@ -66,7 +66,7 @@ public struct BatchOperation: Workflow {
     public func run(_ context: WorkflowContext) async throws -> Report {
         let sweeps = subject.sweeps(startingAt: context.now)
         var report = Report()
-        report.matched = try await perform(.count(sweeps), step: "count", context: context).report.matched
+        report.matched = try await perform(.count(sweeps: sweeps), step: "count", context: context).report.matched
         for (index, sweep) in sweeps.enumerated() {
             try await apply(sweep, named: "\(index + 1)", report: &report, context: context)
             if index == 0 { try await deleteLaterWorkflows(&report, context) }
@@ -85,7 +85,7 @@ public struct BatchOperation: Workflow {
             try publish(report, context)
             page += 1
             let outcome = try await perform(
-                .apply(sweep, after: cursor), step: "page \(name).\(page)", context: context)
+                .apply(sweep: sweep, after: cursor), step: "page \(name).\(page)", context: context)
             report.add(outcome.report)
             report.matched = max(report.matched, report.applied + report.skipped)
             cursor = outcome.next

@@ -6,8 +6,8 @@ import OrchestraWorkflows
 
 /// One step of a ``BatchOperation``, which a worker performs.
 enum BatchTask: Codable, Sendable {
-    case count([Sweep])
-    case apply(Sweep, after: GrainSearch.Place?)
+    case count(sweeps: [Sweep])
+    case apply(sweep: Sweep, after: GrainSearch.Place?)
     /// Deletes the session and the private memories of a user.
     case deleteOwnGrains(of: String)
     case deleteKnowledge

@@ -17,7 +17,7 @@ extension OrchestraClient {
         -> Int
     {
         try require(.read, to: "count workflows")
-        return try await Sweep.workflows(filter, .delete).count(restricted(to: tenant))
+        return try await Sweep.workflows(filter: filter, action: .delete).count(restricted(to: tenant))
     }
 
     /// Starts a durable operation on all workflows of one tenant that match a filter.
@@ -38,7 +38,7 @@ extension OrchestraClient {
     public func startBatch(
         _ action: BatchOperation.Action, on filter: WorkflowFilter, tenant: String? = nil
     ) async throws(OrchestraError) -> WorkflowHandle<BatchOperation> {
-        try await start(.workflows(filter, action), tenant: tenant)
+        try await start(.workflows(filter: filter, action: action), tenant: tenant)
     }
 
     /// Starts to delete a user's workflows, conversations, memories and session, and the details of their effects.
@@ -53,7 +53,7 @@ extension OrchestraClient {
     public func deleteUser(_ user: String, tenant: String? = nil) async throws(OrchestraError) -> WorkflowHandle<
         BatchOperation
     > {
-        try await start(.user(user), tenant: tenant)
+        try await start(.user(name: user), tenant: tenant)
     }
 
     /// Starts to delete a tenant's workflows, conversations, memories, knowledge and sessions, and the details of its

@@ -7,7 +7,7 @@ package import OrchestraWorkflows
 
 /// A search, and a command for each of its matches. A batch operation consists of one or more sweeps.
 package enum Sweep: Codable, Sendable {
-    case workflows(WorkflowFilter, BatchOperation.Action)
+    case workflows(filter: WorkflowFilter, action: BatchOperation.Action)
     /// Erases a user's data, or all data if `user` is `nil`, from the built-in grains of one type.
     case grains(type: String, user: String?)
 
@@ -140,12 +140,13 @@ extension BatchOperation.Subject {
         switch self {
         case .workflows(var filter, let action):
             filter.until = min(filter.until ?? time, time)
-            return [.workflows(filter, action)]
+            return [.workflows(filter: filter, action: action)]
         case .user(let name):
-            return [.workflows(WorkflowFilter(owner: name, until: time), .delete)]
+            return [.workflows(filter: WorkflowFilter(owner: name, until: time), action: .delete)]
                 + types.map { .grains(type: $0, user: name) }
         case .tenant:
-            return [.workflows(WorkflowFilter(until: time), .delete)] + types.map { .grains(type: $0, user: nil) }
+            return [.workflows(filter: WorkflowFilter(until: time), action: .delete)]
+                + types.map { .grains(type: $0, user: nil) }
         }
     }
 }

@@ -188,7 +188,7 @@ struct Discussion: Sendable {
     /// Whether the time of a timeout condition has passed.
     var hasTimedOut: Bool {
         team.conditions.contains {
-            if case .timeout(let duration) = $0 { context.now >= startedAt + duration } else { false }
+            if case .timeout(let seconds) = $0 { context.now >= startedAt + .seconds(seconds) } else { false }
         }
     }
 
@@ -206,7 +206,7 @@ struct Discussion: Sendable {
             }
         }
         guard hasFunction else { return false }
-        return try await TeamRules.check(messages).evaluate(
+        return try await TeamRules.check(messages: messages).evaluate(
             team: team.name, step: step("termination #\(memberMessageCount)"), context)
     }
 }

@@ -50,7 +50,7 @@ struct GroupChat {
         switch method {
         case .roundRobin: return successor
         case .function:
-            let names: [String] = try await TeamRules.select(discussion.messages).evaluate(
+            let names: [String] = try await TeamRules.select(messages: discussion.messages).evaluate(
                 team: discussion.team.name, step: discussion.step("speaker #\(turn)"), discussion.context)
             guard let name = names.first else { return nil }
             guard let member = members.first(where: { $0.name == name }) else {

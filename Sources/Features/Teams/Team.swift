@@ -75,7 +75,12 @@ extension Team {
         /// The group whose members may answer, or `nil` for the user who gave the team its task.
         public var group: String?
         /// The time to wait for each answer.
-        public var timeout: Duration
+        public var timeout: Duration {
+            get { .seconds(timeoutSeconds) }
+            set { timeoutSeconds = newValue / .seconds(1) }
+        }
+        /// The stored form of the timeout, which people can read in the step that describes the team.
+        private var timeoutSeconds: Double
 
         /// Describes a person.
         ///
@@ -89,7 +94,7 @@ extension Team {
             self.name = name
             self.description = description
             self.group = group
-            self.timeout = timeout
+            timeoutSeconds = timeout / .seconds(1)
         }
     }
 }

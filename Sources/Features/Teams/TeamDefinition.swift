@@ -22,8 +22,8 @@ struct TeamDefinition: Codable, Sendable {
     enum Flow: Codable, Sendable {
         case sequential
         case concurrent(summarizer: Member?)
-        case groupChat(SpeakerSelection.Method, answerFrom: String?)
-        case planAndExecute(PlanAndExecute.Options)
+        case groupChat(selection: SpeakerSelection.Method, answerFrom: String?)
+        case planAndExecute(options: PlanAndExecute.Options)
     }
 
     var name: String
@@ -51,9 +51,9 @@ enum TeamRules: Codable, Sendable {
     /// Returns the ``TeamDefinition``.
     case describe
     /// Returns the next speaker's name in an array, which is empty if the discussion is over.
-    case select([ChatMessage])
+    case select(messages: [ChatMessage])
     /// Returns whether the team must stop.
-    case check([ChatMessage])
+    case check(messages: [ChatMessage])
 
     static func agent(for team: TeamDefinition, select: Selector?, checks: [Check]) -> Agent {
         Agent("\(team.name).rules") { context in

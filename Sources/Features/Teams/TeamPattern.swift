@@ -42,7 +42,7 @@ public struct TeamPattern: Sendable {
         _ members: [any TeamMember], speaker: SpeakerSelection = .roundRobin, answerFrom: (any TeamMember)? = nil
     ) -> TeamPattern {
         TeamPattern(
-            members: members, flow: .groupChat(speaker.method, answerFrom: answerFrom?.name),
+            members: members, flow: .groupChat(selection: speaker.method, answerFrom: answerFrom?.name),
             coordinator: speaker.moderator, select: speaker.select)
     }
 
@@ -64,7 +64,7 @@ public struct TeamPattern: Sendable {
         let options = PlanAndExecute.Options(
             reviewer: reviewer, maxReplans: maxReplans, concurrency: max(concurrency, 1))
         return TeamPattern(
-            members: members, flow: .planAndExecute(options),
+            members: members, flow: .planAndExecute(options: options),
             coordinator: { name in
                 Agent(
                     name, instructions: "\(PlanAndExecute.instructions)\n\n\(instructions)", model: model,
@@ -136,9 +136,9 @@ public struct SpeakerSelection: Sendable {
 /// A condition that stops a ``Team``. It is checked after each message, so a member that is working can finish.
 public struct TerminationCondition: Sendable {
     enum Condition: Codable, Sendable {
-        case maxMessages(Int)
-        case mentions(String, from: String?)
-        case timeout(Duration)
+        case maxMessages(count: Int)
+        case mentions(text: String, from: String?)
+        case timeout(seconds: Double)
         case function
     }
 
@@ -147,7 +147,7 @@ public struct TerminationCondition: Sendable {
 
     /// Stops after the members have written this many messages.
     public static func maxMessages(_ count: Int) -> TerminationCondition {
-        TerminationCondition(condition: .maxMessages(count))
+        TerminationCondition(condition: .maxMessages(count: count))
     }
 
     /// Stops when a member's message contains a text. The comparison is case-sensitive.
@@ -156,12 +156,12 @@ public struct TerminationCondition: Sendable {
     ///   - text: The text, such as `APPROVED`.
     ///   - member: The only member whose messages count. The default is any member.
     public static func mentions(_ text: String, from member: (any TeamMember)? = nil) -> TerminationCondition {
-        TerminationCondition(condition: .mentions(text, from: member?.name))
+        TerminationCondition(condition: .mentions(text: text, from: member?.name))
     }
 
     /// Stops when the team has worked for this long.
     public static func timeout(_ duration: Duration) -> TerminationCondition {
-        TerminationCondition(condition: .timeout(duration))
+        TerminationCondition(condition: .timeout(seconds: duration / .seconds(1)))
     }
 
     /// Stops when a function returns `true` for the task and the messages so far. The function runs on a worker.

@@ -151,7 +151,7 @@ public struct KnowledgeCollection: Sendable {
             removal = try await OffloadedValue(
                 .init(paths: [folder], except: names.sorted() + kept()), mayBeInline: true, cluster)
         }
-        return try await start(.add(batches, removal), budget: budget)
+        return try await start(.add(batches: batches, removal: removal), budget: budget)
     }
 
     /// Removes documents.
@@ -170,7 +170,7 @@ public struct KnowledgeCollection: Sendable {
                 nextStep: "To remove all documents, delete the collection.")
         }
         let removal = KnowledgeIndexer.Removal(paths: paths, except: [])
-        return try await start(.remove(OffloadedValue(removal, mayBeInline: true, cluster)))
+        return try await start(.remove(removal: OffloadedValue(removal, mayBeInline: true, cluster)))
     }
 
     /// Embeds all stored passages again with the workers' current model. The old index remains until the new one is

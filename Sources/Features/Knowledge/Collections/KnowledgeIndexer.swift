@@ -24,15 +24,15 @@ struct KnowledgeIndexer {
     enum Action: Codable, Sendable {
         /// Creates the collection, or checks that its model is unchanged.
         case prepare
-        case index(OffloadedValue<[KnowledgeDocument]>)
+        case index(documents: OffloadedValue<[KnowledgeDocument]>)
         /// Removes documents and leftover parts, and counts the rest.
-        case clean(OffloadedValue<Removal>?)
+        case clean(removal: OffloadedValue<Removal>?)
         /// Empties the inactive index, and returns its description.
         case prepareCopy
         /// Embeds one page of the collection into the inactive index.
         case copy(to: KnowledgeInfo, after: String?)
         /// Switches to the inactive index, and empties the previous one.
-        case activate(KnowledgeInfo)
+        case activate(target: KnowledgeInfo)
         case delete
     }
 

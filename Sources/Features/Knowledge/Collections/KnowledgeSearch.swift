@@ -24,8 +24,8 @@ struct KnowledgeSearch: Workflow {
 
     /// The passages, or an error that keeps its code on the way to the client.
     enum Outcome: Codable, Sendable {
-        case passages([Passage])
-        case failure(OrchestraError.Code, message: String, nextStep: String?)
+        case passages(found: [Passage])
+        case failure(code: OrchestraError.Code, message: String, nextStep: String?)
 
         func passages() throws(OrchestraError) -> [Passage] {
             switch self {
@@ -37,14 +37,15 @@ struct KnowledgeSearch: Workflow {
 
     static let activity = Activity("orchestra.knowledge-search") { (search: KnowledgeSearch, context) -> Outcome in
         do {
-            return .passages(try await search.perform(context.cluster, context.kernel))
+            return .passages(found: try await search.perform(context.cluster, context.kernel))
         } catch let error as OrchestraError {
             guard [.badConfiguration, .notFound, .invalidArgument].contains(error.code) else {
                 throw error.retryableIfTimedOut
             }
-            return .failure(error.code, message: error.message, nextStep: error.nextStep)
+            return .failure(code: error.code, message: error.message, nextStep: error.nextStep)
         } catch let error as ModelError where !error.isRetriable {
-            return .failure(.badConfiguration, message: "Embedding failed: \(error.message)", nextStep: error.nextStep)
+            return .failure(
+                code: .badConfiguration, message: "Embedding failed: \(error.message)", nextStep: error.nextStep)
         }
     }
 
@@ -55,7 +56,7 @@ struct KnowledgeSearch: Workflow {
             return try await context.executeActivity(
                 KnowledgeSearch.activity, self, step: "search", timeout: .seconds(60))
         } catch let error as OrchestraError {
-            return .failure(.unavailable, message: "The search failed: \(error.message)", nextStep: nil)
+            return .failure(code: .unavailable, message: "The search failed: \(error.message)", nextStep: nil)
         }
     }
 

@@ -51,8 +51,8 @@ public struct KnowledgeUpdate: Workflow {
     }
 
     enum Operation: Codable, Sendable {
-        case add([Batch], OffloadedValue<KnowledgeIndexer.Removal>?)
-        case remove(OffloadedValue<KnowledgeIndexer.Removal>)
+        case add(batches: [Batch], removal: OffloadedValue<KnowledgeIndexer.Removal>?)
+        case remove(removal: OffloadedValue<KnowledgeIndexer.Removal>)
         case reindex
         case delete
     }
@@ -75,8 +75,10 @@ public struct KnowledgeUpdate: Workflow {
             try report(Progress(completed: 0, total: total, unit: "documents"), context)
             _ = try await perform(.prepare, step: "prepare", context: context)
             let reports = try await context.map(batches, concurrency: KnowledgeUpdate.concurrency) { index, batch in
-                let result = try await perform(.index(batch.documents), step: "index \(index + 1)", context: context)
-                    .report
+                let result = try await perform(
+                    .index(documents: batch.documents), step: "index \(index + 1)", context: context
+                )
+                .report
                 let count = completed.withLock { count in
                     count += batch.count
                     return count
@@ -84,8 +86,10 @@ public struct KnowledgeUpdate: Workflow {
                 try report(Progress(completed: count, total: total, unit: "documents"), context)
                 return result
             }
-            return reports.reduce(try await perform(.clean(removal), step: "clean up", context: context).report, +)
-        case .remove(let removal): return try await perform(.clean(removal), step: "remove", context: context).report
+            return reports.reduce(
+                try await perform(.clean(removal: removal), step: "clean up", context: context).report, +)
+        case .remove(let removal):
+            return try await perform(.clean(removal: removal), step: "remove", context: context).report
         case .reindex: return try await reindex(context)
         case .delete: return try await perform(.delete, step: "delete", context: context).report
         }
@@ -107,7 +111,7 @@ public struct KnowledgeUpdate: Workflow {
             result = result + outcome.report
             cursor = outcome.next
         } while cursor != nil
-        _ = try await perform(.activate(target), step: "switch", context: context)
+        _ = try await perform(.activate(target: target), step: "switch", context: context)
         return result
     }
 

@@ -129,7 +129,7 @@ struct BatchWorkflows: AsyncParsableCommand {
                 .signal(name: signal ?? "", value: value.map { (try? JSONValue(parsing: $0)) ?? .string($0) } ?? .null)
             case .delete: .delete
             }
-        try await client.perform(.workflows(filter, change), tenant: selection.tenant)
+        try await client.perform(.workflows(filter: filter, action: change), tenant: selection.tenant)
     }
 }
 
@@ -171,7 +171,7 @@ struct DeleteCommand: AsyncParsableCommand {
     func run() async throws {
         let client = try await cluster.client()
         switch kind {
-        case .user: try await client.perform(.user(name), tenant: tenant)
+        case .user: try await client.perform(.user(name: name), tenant: tenant)
         case .tenant: try await client.perform(.tenant, tenant: name)
         case .workflow, .conversation:
             let workflow = try (tenant == nil ? client : client.restricted(to: tenant)).grain(
