@@ -251,6 +251,7 @@ let package = Package(
             [
                 "OrchestraAgents", "OrchestraAvro", "OrchestraAvroRegistry", "OrchestraCore", "OrchestraEvaluations",
                 "OrchestraKafka", "OrchestraGrains", "OrchestraKernel", "OrchestraKnowledge", "OrchestraMarkdown",
+                "OrchestraMembershipNetwork",
                 "OrchestraModels", "OrchestraOperations", "OrchestraWebUI", "OrchestraRecords", "OrchestraSessions",
                 "OrchestraTLS", "OrchestraTransport", "OrchestraWebSocket", "OrchestraWorkflows", crypto, deque,
                 hummingbird, jwt, lifecycle, logging, metrics, nio, nioHTTP1,

@@ -1,4 +1,4 @@
-package import OrchestraCore
+import OrchestraCore
 import OrchestraWorkflows
 
 /// A user's or group's interest in some topics. Matching notifications go to the inbox and, if set, to a webhook.
@@ -18,16 +18,6 @@ package struct Subscription: Codable, Sendable {
     /// Returns the reason why the subscription is inactive, or `nil` if it is active.
     func inactiveReason(at now: Timestamp) -> String? {
         disabledReason ?? (grant.hasExpired(at: now) ? "The subscription has expired." : nil)
-    }
-
-    /// The representation in the HTTP API, without secrets.
-    package var json: JSONValue {
-        [
-            "id": .string(id), "topics": .array(topics.map(JSONValue.string)), "url": .string(webhook?.url),
-            "createdAt": .time(createdAt), "expiresAt": .time(grant.expiresAt),
-            "readsAllWorkflows": .bool(subscriber.readsAllWorkflows),
-            "disabledReason": .string(inactiveReason(at: .now)),
-        ]
     }
 
     /// Checks the topics of a new subscription.

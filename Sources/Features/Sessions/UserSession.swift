@@ -30,13 +30,6 @@ public struct UserSession: Sendable {
         /// Whether the notification has been marked as read.
         public let isRead: Bool
         let webhooks: [String]
-
-        package var json: JSONValue {
-            var json = notification.json
-            json.set("sequence", .integer(sequence))
-            json.set("isRead", .bool(isRead))
-            return json
-        }
     }
 
     /// Consecutive notifications of the inbox, without those that the caller may not read.
@@ -80,21 +73,20 @@ public struct UserSession: Sendable {
     }
 
     /// Returns the session's representation in the HTTP API.
-    package func json() async throws(OrchestraError) -> JSONValue {
-        let session = try await grain.query(SessionGrain.Read()).value
-        let shared: [JSONValue.Member] = [
-            ("tenant", .string(caller.tenant)), ("subscriptions", .array(session.subscriptions.map(\.json))),
-            ("inbox", ["unread": .integer(session.inbox.unreadCount), "lastSequence": .integer(session.inbox.last)]),
-        ]
-        if let group { return .object([("group", .string(group))] + shared) }
-        let conversations: [JSONValue] = session.conversations.map {
-            ["id": .string($0.id), "agent": .string($0.agent), "startedAt": .time($0.startedAt)]
+    package func describe() async throws(OrchestraError) -> API.Session {
+        let stored = try await grain.query(SessionGrain.Read()).value
+        var session = API.Session(
+            tenant: caller.tenant, subscriptions: stored.subscriptions.map { API.Subscription($0) },
+            inbox: API.Session.Inbox(unread: stored.inbox.unreadCount, lastSequence: stored.inbox.last))
+        if let group {
+            session.group = group
+        } else {
+            session.user = caller.user
+            session.groups = caller.groups.sorted()
+            session.identities = stored.identities
+            session.conversations = stored.conversations
         }
-        let personal: [JSONValue.Member] = [
-            ("user", .string(caller.user)), ("groups", .array(caller.groups.sorted().map(JSONValue.string))),
-            ("identities", .array(session.identities.map(JSONValue.string))), ("conversations", .array(conversations)),
-        ]
-        return .object(personal + shared)
+        return session
     }
 
     // MARK: Subscriptions

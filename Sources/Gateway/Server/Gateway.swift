@@ -5,6 +5,7 @@ package import OrchestraAvroRegistry
 package import OrchestraCore
 import OrchestraGrains
 package import OrchestraKafka
+package import OrchestraMembershipNetwork
 import OrchestraTransport
 package import OrchestraWorkflows
 import ServiceLifecycle
@@ -36,16 +37,16 @@ package final class Gateway: Service {
     ///   - workflows: The workflows that callers can start.
     ///   - siloUnavailableReason: Returns the reason why the silos are unreachable, or `nil` if they are reachable. The
     ///     default uses the connection status of `calls` if it is a ``CallClient``.
-    ///   - members: Returns the JSON body of `GET /v1/cluster/members`. If it is `nil`, the endpoint responds with 404.
-    ///   - placement: Returns the JSON body of `GET /v1/cluster/placement`. If it is `nil`, the endpoint responds with
+    ///   - members: Returns the body of `GET /v1/cluster/members`. If it is `nil`, the endpoint responds with 404.
+    ///   - placement: Returns the body of `GET /v1/cluster/placement`. If it is `nil`, the endpoint responds with
     ///     404.
     ///   - metricsPage: The body of `GET /metrics`. If it is `nil`, the endpoint responds with 404.
     ///   - logger: The logger for startup messages, errors and the audit log.
     package convenience init(
         _ configuration: GatewayConfiguration, producer: Producer, codec: RecordCodec, calls: any GrainCallHandler,
         workflows: [any Workflow.Type], siloUnavailableReason: (@Sendable () -> String?)? = nil,
-        members: (@Sendable () async throws -> [UInt8])? = nil,
-        placement: (@Sendable () async throws -> [UInt8])? = nil, metricsPage: MetricsPage? = nil,
+        members: (@Sendable () async throws -> ClusterMembers)? = nil,
+        placement: (@Sendable () async throws -> ClusterPlacement)? = nil, metricsPage: MetricsPage? = nil,
         logger: Logger
     ) {
         let sink = KafkaStartEventSink(configuration, producer: producer, codec: codec, logger: logger)
@@ -61,8 +62,8 @@ package final class Gateway: Service {
     init(
         _ configuration: GatewayConfiguration, sink: any StartEventSink, calls: any GrainCallHandler,
         workflows: [any Workflow.Type], siloUnavailableReason: (@Sendable () -> String?)? = nil,
-        members: (@Sendable () async throws -> [UInt8])? = nil,
-        placement: (@Sendable () async throws -> [UInt8])? = nil, kafka: KafkaEndpoint? = nil,
+        members: (@Sendable () async throws -> ClusterMembers)? = nil,
+        placement: (@Sendable () async throws -> ClusterPlacement)? = nil, kafka: KafkaEndpoint? = nil,
         metricsPage: MetricsPage? = nil, logger: Logger
     ) {
         self.sink = sink
@@ -86,11 +87,16 @@ package final class Gateway: Service {
         self.access = access
         let canKill = configuration.killProcess != nil
         let reports = ClusterEndpoint(
-            members: members.map { members in ResponseCache { try await Gateway.addingCanKill(canKill, to: members()) }
+            members: members.map { members in
+                ResponseCache {
+                    var list = try await members()
+                    if canKill { list.canKill = true }
+                    return list
+                }
             }, placement: placement.map { ResponseCache($0) },
             agents: kafka.map { kafka in
-                ResponseCache { try await kafka.describe(pools).jsonBytes }
-            }, deadLetters: kafka.map { kafka in ResponseCache { try await kafka.deadLetters().jsonBytes } },
+                ResponseCache { try await kafka.describe(pools) }
+            }, deadLetters: kafka.map { kafka in ResponseCache { try await kafka.deadLetters() } },
             kafka: kafka, silos: calls, killProcess: configuration.killProcess, metricsPage: metricsPage,
             unavailableReasons: {
                 [sink.unavailableReason, siloUnavailableReason() ?? access.readinessProblem].compactMap(\.self)
@@ -106,7 +112,6 @@ package final class Gateway: Service {
                 nodeID: configuration.nodeID, limits: limits, admission: admission, sink: sink,
                 calls: workflowCalls, ids: WorkflowIDSource(partitionCount: configuration.partitionCount),
                 accepted: accepted, traces: traces,
-                bodies: bodies,
                 now: { Timestamp.now }),
             status: StatusEndpoint(
                 limits: limits, calls: workflowCalls, accepted: accepted, bodies: bodies,
@@ -114,18 +119,16 @@ package final class Gateway: Service {
             actions: ActionEndpoint(limits: limits, calls: workflowCalls, bodies: bodies, admission: admission),
             lists: ListEndpoint(cluster: cluster, limits: limits, bodies: bodies),
             grains: GrainEndpoint(
-                handler: calls, methods: configuration.grains, limits: limits, bodies: bodies),
+                handler: calls, methods: configuration.grains, limits: limits),
             cluster: reports,
             events: EventEndpoint(calls: workflowCalls, reports: reports, streams: streams),
             chat: ChatEndpoint(
-                agents: conversationalAgents, calls: workflowCalls, streams: streams, bodies: bodies,
-                admission: admission),
+                agents: conversationalAgents, calls: workflowCalls, streams: streams, admission: admission),
             tools: MCPEndpoint(
                 admission: admission, calls: workflowCalls, streams: streams,
                 bodies: bodies, version: configuration.version),
             conversations: ConversationEndpoint(
-                agents: conversationalAgents, calls: workflowCalls, streams: streams, bodies: bodies,
-                admission: admission),
+                agents: conversationalAgents, calls: workflowCalls, streams: streams, admission: admission),
             blobs: BlobEndpoint(calls: workflowCalls, bodies: bodies),
             sessions: SessionEndpoint(services: services, waits: waits, webhooks: configuration.webhooks),
             memories: MemoryEndpoint(services: services, agents: Set(allAgents.map(\.name))),
@@ -137,7 +140,7 @@ package final class Gateway: Service {
             toolControls: ToolEndpoint(services: services, agents: allAgents),
             sockets: SocketEndpoint(services),
             workflows: functions, version: configuration.version)
-        var routes = Routes(access: access, audit: AuditLog(logger))
+        var routes = Routes(access: access, audit: AuditLog(logger), bodies: bodies)
         api.add(to: &routes)
         extensions = Result { () throws(OrchestraError) in
             try ExtensionHost(configuration, services: services, routes: &routes)
@@ -166,7 +169,7 @@ package final class Gateway: Service {
     package var isReady: Bool { api.cluster.unavailableReasons().isEmpty }
 
     /// The number of short requests in progress, such as workflow starts.
-    package var triggersInProgress: Int { api.trigger.bodies.requestLimiter.count }
+    package var triggersInProgress: Int { api.status.bodies.requestLimiter.count }
 
     /// Serves requests until the service group shuts down gracefully or the task is cancelled.
     ///
@@ -187,13 +190,6 @@ package final class Gateway: Service {
             defer { group.cancelAll() }
             try await group.next()
         }
-    }
-
-    /// Adds `canKill` to the list of members if this gateway can kill them, so that the web UI can offer that.
-    private static func addingCanKill(_ canKill: Bool, to members: [UInt8]) -> [UInt8] {
-        guard canKill, var json = try? JSONValue(parsing: members) else { return members }
-        json.set("canKill", true)
-        return json.jsonBytes
     }
 
     private static func connectionProblem(of calls: any GrainCallHandler) -> @Sendable () -> String? {

@@ -1,12 +1,17 @@
 import Hummingbird
 import OrchestraCore
 import OrchestraWorkflows
+import Synchronization
 
-/// The table of a gateway's endpoints. Routing, authorization, the OpenAPI document and the web UI's forms are all
-/// derived from it.
+/// The table of a gateway's endpoints. Routing, authorization and the OpenAPI document are derived from it.
 struct GatewayAPI: Sendable {
     /// A regular expression that matches a pagination cursor.
     static let cursor = #"^([0-9]{1,15}\..+)?$"#
+    /// A regular expression that matches a comma-separated list of workflow statuses.
+    static let statusList: String = {
+        let one = "(" + WorkflowSnapshot.Status.allCases.map(\.rawValue).joined(separator: "|") + ")"
+        return "^(\(one)(,\(one))*)?$"
+    }()
     /// The scopes besides `workflows:read` that can read a workflow. `workflows:run` reads only the caller's own.
     static let readers: [AccessScope] = [.runWorkflows, .manageWorkflows]
 
@@ -55,8 +60,16 @@ struct GatewayAPI: Sendable {
 
     /// Adds the OpenAPI document. It describes the endpoints that have been added so far.
     func addDescription(to routes: inout Routes) {
-        let description = routes.openAPI(version: version, schemas: APISchemas.all(workflows)).jsonBytes
-        routes.get("/openapi.json", Endpoint("openapi")) { _, _ in .json(.ok, text: description) }
+        let document = OpenAPIDocument(routes: routes.known, version: version, isOpen: routes.access.isOpen)
+        // Few gateways are ever asked for the document, so it is derived on the first request.
+        let text = Mutex<[UInt8]?>(nil)
+        routes.get("/openapi.json", Endpoint("openapi")) { _, _ in
+            text.withLock { text in
+                let bytes = text ?? document.json.jsonBytes
+                text = bytes
+                return Response.json(.ok, text: bytes)
+            }
+        }
     }
 
     private func addWorkflows(to routes: inout Routes) {
@@ -65,15 +78,14 @@ struct GatewayAPI: Sendable {
             "/v1/workflows",
             Endpoint(
                 "trigger", summary: "Starts a workflow.", for: .runWorkflows, parameters: [.idempotencyKey],
-                body: .reference("Trigger"),
-                status: .accepted, answer: .reference("Accepted")), handler: trigger.respond)
+                acceptsLargeBody: true, status: .accepted), handler: trigger.start)
         routes.get(
             "/v1/workflows",
             Endpoint(
                 "workflows", summary: "Lists workflows, newest first.", for: .readWorkflows, or: GatewayAPI.readers,
                 parameters: [
                     .text("workflow", "Filters by workflow name."),
-                    .text("status", "Filters by a comma-separated list of statuses.", pattern: APISchemas.statusList),
+                    .text("status", "Filters by a comma-separated list of statuses.", pattern: GatewayAPI.statusList),
                     .time("since", "Returns only workflows that were accepted since this time."),
                     .time("until", "Returns only workflows that were accepted before this time."),
                     .text("owner", "Filters by the name of the user who started the workflow."),
@@ -82,62 +94,52 @@ struct GatewayAPI: Sendable {
                         pattern: "^,*([A-Za-z0-9._-]{1,100}:[^,]*(,+|$))*$"),
                     .text("after", "The `next` cursor of the previous page.", pattern: GatewayAPI.cursor),
                     .number("limit", "The maximum number of workflows to return.", in: 1...1_000, default: 50),
-                ], answer: .reference("WorkflowList")), handler: lists.workflows)
+                ]), handler: lists.workflows)
         routes.get(
             "/v1/workflows/{id}",
             Endpoint(
                 "status", summary: "Returns a workflow's status and steps.", for: .readWorkflows,
-                or: GatewayAPI.readers, parameters: [wait],
-                answer: .reference("Workflow")), handler: status.show)
+                or: GatewayAPI.readers, parameters: [wait]), handler: status.show)
         routes.get(
             "/v1/workflows/{id}/events",
             Endpoint(
                 "events", summary: "Streams a workflow's events as Server-Sent Events. Send Last-Event-ID to resume.",
-                for: .readWorkflows, or: GatewayAPI.readers, answer: ["type": "string"],
-                contentType: "text/event-stream"), handler: events.workflow)
+                for: .readWorkflows, or: GatewayAPI.readers), handler: events.workflow)
         let cancel = Endpoint(
             "cancel", summary: "Cancels a workflow. A finished workflow is not changed.", for: .runWorkflows,
-            or: [.manageWorkflows],
-            answer: .reference("Workflow"))
+            or: [.manageWorkflows])
         routes.post("/v1/workflows/{id}/cancel", cancel, handler: status.cancel)
         routes.post(
             "/v1/workflows/{id}/resume",
-            Endpoint(
-                "resume", summary: "Retries a suspended workflow.", for: .runWorkflows, or: [.manageWorkflows],
-                answer: .reference("Workflow")),
+            Endpoint("resume", summary: "Retries a suspended workflow.", for: .runWorkflows, or: [.manageWorkflows]),
             handler: actions.resume)
         routes.post(
             "/v1/workflows/{id}/reset",
-            Endpoint(
-                "reset", summary: "Runs a workflow again from a given step.", for: .manageWorkflows,
-                body: .reference("Reset"),
-                answer: .reference("Workflow")),
+            Endpoint("reset", summary: "Runs a workflow again from a given step.", for: .manageWorkflows),
             handler: actions.reset)
         routes.post(
             "/v1/workflows/{id}/fork",
             Endpoint(
                 "fork", summary: "Starts a copy of a workflow from a given step.", for: .manageWorkflows,
-                body: .reference("Fork"), status: .accepted, answer: .reference("Accepted")), handler: actions.fork)
+                acceptsLargeBody: true, status: .accepted), handler: actions.fork)
         routes.post(
             "/v1/workflows/{id}/signals/{name}",
             Endpoint(
                 "signal", summary: "Sends a signal to a workflow. The signal is kept until the workflow waits for it.",
-                for: .runWorkflows,
-                or: [.manageWorkflows], body: [:],
-                needsBody: false, status: .accepted, answer: ["type": "object"]), handler: actions.signal)
+                for: .runWorkflows, or: [.manageWorkflows], acceptsLargeBody: true, status: .accepted),
+            handler: actions.signal)
         routes.post(
             "/v1/workflows/{id}/signal-with-start",
             Endpoint(
                 "signalWithStart",
                 summary: "Sends a signal to a workflow, and first starts the workflow if it is not running.",
-                for: .runWorkflows, parameters: [.idempotencyKey], body: .reference("SignalWithStart"),
-                status: .accepted,
-                answer: ["type": "object"]), handler: actions.signalWithStart)
+                for: .runWorkflows, parameters: [.idempotencyKey], acceptsLargeBody: true, status: .accepted),
+            handler: actions.signalWithStart)
         routes.get(
             "/v1/workflows/{id}/queries/{name}",
             Endpoint(
                 "query", summary: "Returns a value that the workflow has set for queries.", for: .readWorkflows,
-                or: GatewayAPI.readers, answer: [:]), handler: actions.query)
+                or: GatewayAPI.readers), handler: actions.query)
         routes.get(
             "/v1/queues",
             Endpoint(
@@ -147,20 +149,23 @@ struct GatewayAPI: Sendable {
                     .text("workflow", "Filters by workflow name."),
                     .text("after", "The `next` cursor of the previous page.", pattern: GatewayAPI.cursor),
                     .number("limit", "The maximum number of keys to return.", in: 1...1_000, default: 50),
-                ], answer: ["type": "object"]), handler: lists.queues)
+                ]), handler: lists.queues)
         routes.get(
             "/v1/queues/{workflow}/{key}",
             Endpoint(
                 "queue", summary: "Returns the running and waiting workflows of one flow control key.",
-                for: .readWorkflows,
-                answer: ["type": "object"]), handler: lists.queue)
+                for: .readWorkflows), handler: lists.queue)
         routes.get(
             "/v1/workflow-definitions",
             Endpoint(
                 "definitions", summary: "Lists the available workflows and their input schemas.", for: .readWorkflows,
-                or: GatewayAPI.readers,
-                answer: ["type": "object"])
-        ) { _, _ in .json(.ok, ["workflows": .array(workflows.map(\.json))]) }
+                or: GatewayAPI.readers)
+        ) { _, _ in
+            let definitions = workflows.map {
+                API.WorkflowDefinition(name: $0.name, version: $0.version, input: $0.schema)
+            }
+            return try Reply(API.WorkflowDefinitions(workflows: definitions))
+        }
     }
 
     private func addApprovals(to routes: inout Routes) {
@@ -173,15 +178,12 @@ struct GatewayAPI: Sendable {
                     .number("limit", "The maximum number of approval requests to return.", in: 1...1_000, default: 100),
                     .text(
                         "after", "The cursor from the previous page's Link header.", pattern: GatewayAPI.cursor),
-                ], answer: ["type": "array", "items": .reference("ApprovalRequest")]), handler: lists.approvals)
+                ]), handler: lists.approvals)
         routes.post(
             "/v1/approvals/{id}",
             Endpoint(
                 "decide", summary: "Approves or rejects an approval request. The first decision is final.",
-                for: .decide,
-                or: [.runWorkflows],
-                body: .reference("Decision"),
-                answer: .reference("Decided")), handler: actions.decide)
+                for: .decide, or: [.runWorkflows]), handler: actions.decide)
     }
 
     /// Adds the endpoints for OpenAI clients, conversations and the Model Context Protocol.
@@ -189,83 +191,73 @@ struct GatewayAPI: Sendable {
         routes.get(
             "/v1/models",
             Endpoint(
-                "models", summary: "Lists the conversational agents as OpenAI-compatible models.", for: .runWorkflows,
-                answer: ["type": "object"]), handler: chat.models)
+                "models", summary: "Lists the conversational agents as OpenAI-compatible models.", for: .runWorkflows),
+            handler: chat.models)
         routes.get(
             "/v1/models/{name}",
-            Endpoint(
-                "model", summary: "Returns an agent as an OpenAI-compatible model.", for: .runWorkflows,
-                answer: ["type": "object"]), handler: chat.model)
+            Endpoint("model", summary: "Returns an agent as an OpenAI-compatible model.", for: .runWorkflows),
+            handler: chat.model)
         routes.post(
             "/v1/chat/completions",
             Endpoint(
                 "chat",
                 summary: "Creates an OpenAI-compatible chat completion with an agent. Set `stream` to stream it.",
-                for: .runWorkflows, parameters: [.idempotencyKey], body: .reference("ChatRequest"),
-                answer: ["type": "object"]),
+                for: .runWorkflows, parameters: [.idempotencyKey], acceptsLargeBody: true),
             handler: chat.complete)
         routes.post(
             "/v1/responses",
             Endpoint(
                 "responses", summary: "Creates an OpenAI-compatible response with an agent. Set `stream` to stream it.",
-                for: .runWorkflows, parameters: [.idempotencyKey], body: .reference("ResponseRequest"),
-                answer: ["type": "object"]),
+                for: .runWorkflows, parameters: [.idempotencyKey], acceptsLargeBody: true),
             handler: chat.respond)
         routes.get(
             "/v1/conversations/{id}",
             Endpoint(
                 "conversation", summary: "Returns a conversation's messages, token usage and middleware decisions.",
                 for: .readWorkflows, or: GatewayAPI.readers,
-                parameters: [.text("reasoning", "Set this to true to include the model's reasoning.")],
-                answer: .reference("Conversation")), handler: conversations.show)
+                parameters: [.text("reasoning", "Set this to true to include the model's reasoning.")]),
+            handler: conversations.show)
         routes.post(
             "/v1/conversations/{id}",
             Endpoint(
                 "sendMessage",
                 summary: "Sends a message to an agent. Streams its answer, tool calls and approval requests "
-                    + "as Server-Sent Events.",
-                for: .runWorkflows, body: .reference("Message"), answer: ["type": "string"],
-                contentType: "text/event-stream"), handler: conversations.send)
+                    + "as Server-Sent Events.", for: .runWorkflows, acceptsLargeBody: true), handler: conversations.send
+        )
         // MCP has its own discovery, so this endpoint is not in the OpenAPI document.
         routes.post("/mcp", Endpoint("mcp", for: .runWorkflows), handler: tools.respond)
     }
 
     private func addBlobs(to routes: inout Routes) {
-        let bytes: JSONValue = ["type": "string", "format": "binary"]
-        routes.post(
-            "/v1/blobs",
-            Endpoint(
-                "upload", summary: "Stores the body as a blob of up to 100 MiB. Content-Type sets its media type.",
-                for: .runWorkflows,
-                parameters: [.text("name", "The file name.")], body: bytes, needsBody: false, status: .created,
-                answer: .reference("Blob")),
-            handler: blobs.upload)
+        var upload = Endpoint(
+            "upload", summary: "Stores the body as a blob of up to 100 MiB. Content-Type sets its media type.",
+            for: .runWorkflows, parameters: [.text("name", "The file name.")], status: .created)
+        upload.requestBody = .binary
+        routes.post("/v1/blobs", upload, handler: blobs.upload)
         routes.get(
             "/v1/blobs/{id}",
             Endpoint(
-                "download", summary: "Returns the contents of a blob.", for: .readWorkflows, or: GatewayAPI.readers,
-                answer: bytes,
-                contentType: "*/*"), handler: blobs.download)
+                "download", summary: "Returns the contents of a blob.", for: .readWorkflows, or: GatewayAPI.readers),
+            handler: blobs.download)
     }
 
     private func addGrains(to routes: inout Routes) {
         routes.get(
             "/v1/grains/{type}/{key}",
-            Endpoint(
-                "grain", summary: "Lists a grain's commands and queries.", for: .callGrains,
-                answer: ["type": "object"]),
+            Endpoint("grain", summary: "Lists a grain's commands and queries.", for: .callGrains),
             handler: grains.describe)
         routes.post(
             "/v1/grains/{type}/{key}/{method}",
             Endpoint(
                 "call", summary: "Sends a grain a command or a query and waits for its reply.", for: .callGrains,
-                parameters: [.idempotencyKey], body: ["type": "object"], needsBody: false, answer: [:]),
+                parameters: [.idempotencyKey]),
             handler: grains.call)
     }
 
     private func addCluster(to routes: inout Routes) {
         let read = { (name: String, summary: String) in
-            Endpoint(name, summary: summary, for: .readCluster, answer: ["type": ["object", "array"]])
+            Endpoint(
+                name, summary: summary, for: .readCluster)
         }
         routes.get(
             "/v1/cluster/members", read("members", "Lists the cluster's members."),
@@ -274,14 +266,13 @@ struct GatewayAPI: Sendable {
             "/v1/cluster/members/{id}/drain",
             Endpoint(
                 "drain", summary: "Moves a silo's partitions to the other silos.", for: .operateCluster,
-                status: .accepted,
-                answer: ["type": "object"]), handler: cluster.drain)
+                status: .accepted), handler: cluster.drain)
         if cluster.killProcess != nil {
             routes.post(
                 "/v1/cluster/members/{id}/kill",
                 Endpoint(
                     "kill", summary: "Kills a member's process to test failover. The `up` command restarts it.",
-                    for: .operateCluster, status: .accepted, answer: ["type": "object"]), handler: cluster.kill)
+                    for: .operateCluster, status: .accepted), handler: cluster.kill)
         }
         routes.get(
             "/v1/cluster/placement", read("placement", "Lists the silo that owns each partition."),
@@ -296,12 +287,12 @@ struct GatewayAPI: Sendable {
             "/v1/dead-letters/{partition}/{offset}/replay",
             Endpoint(
                 "replay", summary: "Writes a dead letter's original record to its topic again.", for: .operateCluster,
-                status: .accepted, answer: ["type": "object"]), handler: cluster.replay)
+                status: .accepted), handler: cluster.replay)
         routes.get(
             "/v1/events",
             Endpoint(
                 "clusterEvents", summary: "Streams membership and placement changes as Server-Sent Events.",
-                for: .readCluster, answer: ["type": "string"], contentType: "text/event-stream"),
+                for: .readCluster),
             handler: events.cluster)
         routes.get("/metrics", Endpoint("metrics", for: .readCluster), handler: cluster.metrics)
         routes.get("/health/live", Endpoint("live"), handler: cluster.live)
@@ -312,11 +303,5 @@ struct GatewayAPI: Sendable {
         for file in PageFile.all {
             routes.get(RouterPath(file.path), Endpoint("page")) { _, _ in file.response }
         }
-    }
-}
-
-extension WorkflowFunction {
-    fileprivate var json: JSONValue {
-        ["name": .string(name), "version": .integer(version), "input": schema]
     }
 }

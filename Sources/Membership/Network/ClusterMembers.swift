@@ -1,8 +1,10 @@
-package import Foundation
+package import OrchestraCore
 import OrchestraMembership
 
 /// One node's list of cluster members, as returned by `GET /v1/cluster/members`.
-package struct ClusterMembers: Codable, Sendable, Equatable {
+package struct ClusterMembers: APIEvent, Equatable {
+    package static let eventName = "members"
+
     /// A cluster member. Members that died or left stay in the list until their tombstones expire.
     package struct Member: Codable, Sendable, Equatable {
         package var id: String
@@ -15,7 +17,7 @@ package struct ClusterMembers: Codable, Sendable, Equatable {
         package var incarnation: UInt32
         package var generation: UInt64
         /// The time at which the responding node first recorded the current status.
-        package var since: Date
+        package var since: Timestamp
         /// The version of the program that the member runs.
         package var version: String?
         /// For a worker, its first generation, which is the time at which its process started.
@@ -45,30 +47,19 @@ package struct ClusterMembers: Codable, Sendable, Equatable {
     package var view: View
     /// The members, sorted by ID.
     package var members: [Member]
+    /// It is `true` if the responding gateway can kill members, so that the web UI can offer that.
+    package var canKill: Bool?
 
-    package var json: [UInt8] {
-        let encoder = JSONEncoder()
-        encoder.dateEncodingStrategy = .iso8601
-        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        // Encoding cannot fail, because the value contains only strings, integers, Booleans and dates.
-        return (try? encoder.encode(self)).map { Array($0) } ?? Array("{}".utf8)
-    }
-
-    package init(json: [UInt8]) throws {
-        let decoder = JSONDecoder()
-        decoder.dateDecodingStrategy = .iso8601
-        self = try decoder.decode(ClusterMembers.self, from: Data(json))
-    }
-
-    init(cluster: String, membership: Membership, now: Moment, wallClock: Date) {
+    init(cluster: String, membership: Membership, now: Moment, wallClock: Timestamp) {
         self.cluster = cluster
         node = membership.id.name
         joined = membership.isJoined
         let view = membership.view
         self.view = View(version: view.version, digest: String(view.digest, radix: 16))
         members = membership.table.sorted.map { entry in
-            let age = Double((now - entry.since).microseconds) / 1_000_000
-            return Member(entry.record, since: wallClock.addingTimeInterval(-age))
+            // The two clocks drift apart, so only whole seconds stay the same between two lists.
+            let milliseconds = wallClock.millisecondsSinceEpoch - Int64((now - entry.since).microseconds / 1_000)
+            return Member(entry.record, since: Timestamp(millisecondsSinceEpoch: milliseconds / 1_000 * 1_000))
         }
     }
 }
@@ -79,7 +70,7 @@ extension ClusterMembers.Member {
     /// The label that carries a worker's start time.
     static let startTimeLabel = "start"
 
-    fileprivate init(_ record: MemberRecord, since: Date) {
+    fileprivate init(_ record: MemberRecord, since: Timestamp) {
         id = record.id.name
         status = "\(record.status)"
         incarnation = record.incarnation

@@ -53,103 +53,57 @@ struct WorkflowDocument {
         return (step?.number ?? 0) - (first?.number ?? 0)
     }
 
-    var json: JSONValue {
-        let functions = steps.flatMap { ends[$0.name]?.work?.functions ?? [] }
-        guard case .object(var members) = snapshot.json(functions: functions) else { return .null }
-        members.append(("steps", .array(steps.map(json))))
-        if !pastDecisions.isEmpty { members.append(("pastDecisions", .array(pastDecisions.map(\.json)))) }
-        if omitted > 0 { members.append(("earlierSteps", .integer(omitted))) }
-        return .object(members)
+    /// The workflow with its steps.
+    var workflow: API.Workflow {
+        var workflow = API.Workflow(snapshot)
+        workflow.result?.functions = steps.flatMap { ends[$0.name]?.work?.functions ?? [] }.map {
+            API.Workflow.FunctionCall(step: $0.step, plugin: $0.plugin, function: $0.function, output: $0.output)
+        }
+        workflow.steps = steps.map(describe)
+        if !pastDecisions.isEmpty { workflow.pastDecisions = pastDecisions.map(API.PastDecision.init) }
+        if omitted > 0 { workflow.earlierSteps = omitted }
+        return workflow
     }
 
-    private func json(_ step: StepRequest) -> JSONValue {
-        let end = ends[step.name]
-        let waiting = waiting[step.name]
-        let status =
-            if let end { end.failure == nil ? "completed" : "failed" } else if waiting != nil { "waiting" } else {
-                "cancelled"
-            }
-        var members: [(String, JSONValue)] = [
-            ("name", .string(step.name)), ("kind", .string(step.kind.rawValue)), ("target", .string(step.target)),
-            ("status", .string(status)),
-            ("attempts", .integer(end?.work?.attempts ?? Int(waiting?.attempts ?? 0))),
-            ("worker", .string(end?.work?.worker)),
-            ("queuedAt", .time(Timestamp(millisecondsSinceEpoch: step.at))),
-            ("startedAt", .time(end?.work.map { Timestamp(millisecondsSinceEpoch: $0.startedAt) })),
-            ("finishedAt", .time(end.map { Timestamp(millisecondsSinceEpoch: $0.at) })),
-        ]
+    private func describe(_ request: StepRequest) -> API.Step {
+        let end = ends[request.name]
+        let waiting = waiting[request.name]
+        var step = API.Step(
+            name: request.name, kind: request.kind.rawValue, target: request.target,
+            status: end?.status ?? (waiting == nil ? .cancelled : .waiting),
+            attempts: end?.work?.attempts ?? Int(waiting?.attempts ?? 0), worker: end?.work?.worker,
+            queuedAt: Timestamp(millisecondsSinceEpoch: request.at),
+            startedAt: end?.work.map { Timestamp(millisecondsSinceEpoch: $0.startedAt) },
+            finishedAt: end.map { Timestamp(millisecondsSinceEpoch: $0.at) },
+            error: end?.failure?.message ?? waiting?.lastFailure, progress: waiting?.progress, model: end?.work?.model)
         if let value = end?.value {
-            members.append(
-                outputs.contains(step.name)
-                    ? ("output", value.json)
-                    : ("outputBytes", .integer(value.text.utf8.count)))
+            if outputs.contains(request.name) {
+                step.output = value.json
+            } else {
+                step.outputBytes = value.text.utf8.count
+            }
         }
-        if let error = end?.failure?.message ?? waiting?.lastFailure { members.append(("error", .string(error))) }
-        if let progress = waiting?.progress { members.append(("progress", .string(progress))) }
-        if let model = end?.work?.model { members.append(("model", .string(model))) }
         // An agent with tools answers in a child workflow, so its step has no report from a worker.
-        let hasChild = step.kind == .workflow || step.kind == .agent && end?.value != nil && end?.work == nil
+        let hasChild = request.kind == .workflow || request.kind == .agent && end?.value != nil && end?.work == nil
         if waiting?.kind == .workflow || hasChild && end?.isInherited != true {
-            let child = WorkflowGrain.child(of: snapshot.workflowID, step: step.number)
-            members.append(("workflowId", .string(child)))
+            step.workflowId = WorkflowGrain.child(of: snapshot.workflowID, step: request.number)
         }
         if let waiting,
-            let request = ApprovalRequest(
-                step, waiting, workflow: snapshot.workflowID, requester: requester, pastDecisions: pastDecisions)
+            let approval = ApprovalRequest(
+                request, waiting, workflow: snapshot.workflowID, requester: requester, pastDecisions: pastDecisions)
         {
-            members += [("approval", .string(request.id)), ("approvalRequest", request.json)]
+            step.approval = approval.id
+            step.approvalRequest = API.ApprovalRequest(approval)
         }
-        return .object(members)
+        return step
     }
 }
 
-extension WorkflowSnapshot {
-    /// The HTTP API's representation of the workflow, without its steps.
-    package var json: JSONValue { json(functions: []) }
-
-    fileprivate func json(functions: [StepCompletion.FunctionCall]) -> JSONValue {
-        var result: JSONValue = .null
-        if status == .completed {
-            result = .object([
-                ("output", Payload(text: output ?? "", isJSON: outputIsJSON == true).json),
-                ("functions", .array(functions.map(\.json))),
-                ("model", .string(model)),
-            ])
-        }
-        var members: [JSONValue.Member] = [
-            ("workflowId", .string(workflowID)),
-            ("workflow", .string(workflow)),
-            ("status", .string(status.rawValue)),
-            ("result", result),
-            ("error", .string(error)),
-            ("errorCode", .string(errorCode?.rawValue)),
-            ("customStatus", .string(customStatus)),
-            (
-                "times",
-                .object([
-                    ("acceptedAt", .time(acceptedAt)), ("startedAt", .time(startedAt)),
-                    ("finishedAt", .time(finishedAt)),
-                ])
-            ),
-        ]
-        if let searchAttributes {
-            members.append(("searchAttributes", .object(searchAttributes.mapValues(JSONValue.string))))
-        }
-        if let owner { members.append(("owner", .string(owner))) }
-        if let trace { members.append(("trace", .string(trace))) }
-        return .object(members)
-    }
+extension StepCompletion {
+    /// The status of the step that has ended.
+    var status: API.Step.Status { failure == nil ? .completed : .failed }
 }
 
 extension Payload {
     package var json: JSONValue { isJSON ? (try? JSONValue(parsing: text)) ?? .string(text) : .string(text) }
-}
-
-extension StepCompletion.FunctionCall {
-    var json: JSONValue {
-        .object([
-            ("step", .integer(step)), ("plugin", .string(plugin)), ("function", .string(function)),
-            ("output", .string(output)),
-        ])
-    }
 }

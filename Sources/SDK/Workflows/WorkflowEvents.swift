@@ -20,6 +20,12 @@ package struct GetEvents: GrainQuery {
         package var id: String
         package var name: String
         package var data: JSONValue
+
+        init<Content: APIEvent>(id: String, _ event: Content) {
+            self.id = id
+            name = Content.eventName
+            data = event.json
+        }
     }
 
     /// The id of the last event that the client has received, or `nil` to start from the beginning.
@@ -86,57 +92,50 @@ struct WorkflowEvents {
         for element in elements.dropFirst(cursor.entries) {
             guard events.count < WorkflowEvents.maximumCount else { break }
             cursor.entries += 1
-            guard let (name, data) = event(try JournalEntry(json: element)) else { continue }
-            events.append(GetEvents.Event(id: cursor.description, name: name, data: data))
+            guard let event = event(for: try JournalEntry(json: element)) else { continue }
+            events.append(GetEvents.Event(id: cursor.description, event))
         }
         let isAtEnd = cursor.entries >= elements.count
-        let status = String(Hexadecimal.text(of: SHA256.hash(data: snapshot.json.jsonBytes)).prefix(8))
+        let workflow = API.Workflow(snapshot)
+        let status = String(Hexadecimal.text(of: SHA256.hash(data: workflow.json.jsonBytes)).prefix(8))
         if isAtEnd, status != cursor.status {
             cursor.status = status
-            events.append(GetEvents.Event(id: cursor.description, name: "status", data: snapshot.json))
+            events.append(GetEvents.Event(id: cursor.description, workflow))
         }
         guard !events.isEmpty || snapshot.isFinished else { throw QueryNotReady() }
         return GetEvents.Reply(events: events, isLast: isAtEnd && snapshot.isFinished)
     }
 
-    /// Returns the name and data of the event for a journal entry, or `nil` if clients do not see the entry.
-    private func event(_ entry: JournalEntry) -> (String, JSONValue)? {
+    /// Returns the event for a journal entry, or `nil` if clients do not see the entry.
+    private func event(for entry: JournalEntry) -> (any APIEvent)? {
         switch entry {
-        case .stepRequested(let step): ("step", data(of: step))
-        case .event(.completion(let completion)): ("step", data(of: completion))
-        case .event(.interruption(let at)): ("interrupted", ["at": .time(Timestamp(millisecondsSinceEpoch: at))])
-        case .event(.cancellation(let at)): ("cancelling", ["at": .time(Timestamp(millisecondsSinceEpoch: at))])
-        case .signalReceived(let signal): ("signal", ["name": .string(signal.signal)])
+        case .stepRequested(let step): event(for: step)
+        case .event(.completion(let completion)): event(for: completion)
+        case .event(.interruption(let at)): API.InterruptedEvent(at: Timestamp(millisecondsSinceEpoch: at))
+        case .event(.cancellation(let at)): API.CancellingEvent(at: Timestamp(millisecondsSinceEpoch: at))
+        case .signalReceived(let signal): API.SignalEvent(name: signal.signal)
         case .started, .resultInherited, .decisionsInherited: nil
         }
     }
 
-    private func data(of step: StepRequest) -> JSONValue {
-        var members: [JSONValue.Member] = [
-            ("name", .string(step.name)), ("kind", .string(step.kind.rawValue)), ("target", .string(step.target)),
-            ("status", "waiting"), ("queuedAt", .time(Timestamp(millisecondsSinceEpoch: step.at))),
-        ]
-        if step.kind == .approval { members.append(("approval", .string("\(snapshot.workflowID)/\(step.number)"))) }
-        return .object(members)
+    private func event(for step: StepRequest) -> API.StepEvent {
+        API.StepEvent(
+            name: step.name, kind: step.kind.rawValue, target: step.target, status: .waiting,
+            queuedAt: Timestamp(millisecondsSinceEpoch: step.at),
+            approval: step.kind == .approval ? "\(snapshot.workflowID)/\(step.number)" : nil)
     }
 
-    private func data(of completion: StepCompletion) -> JSONValue {
-        var members: [JSONValue.Member] = [
-            ("name", .string(completion.step)), ("status", completion.failure == nil ? "completed" : "failed"),
-            ("finishedAt", .time(Timestamp(millisecondsSinceEpoch: completion.at))),
-        ]
-        if let work = completion.work {
-            members += [
-                ("worker", .string(work.worker)), ("attempts", .integer(work.attempts)),
-                ("startedAt", .time(Timestamp(millisecondsSinceEpoch: work.startedAt))),
-            ]
-        }
+    private func event(for completion: StepCompletion) -> API.StepEvent {
+        var event = API.StepEvent(
+            name: completion.step, status: completion.status,
+            finishedAt: Timestamp(millisecondsSinceEpoch: completion.at), worker: completion.work?.worker,
+            attempts: completion.work?.attempts,
+            startedAt: completion.work.map { Timestamp(millisecondsSinceEpoch: $0.startedAt) })
         switch completion.outcome {
-        case .failure(let error): members.append(("error", .string(error.message)))
-        case .success(let value) where completion.size <= WorkflowEvents.maximumOutput:
-            members.append(("output", value.json))
-        case .success: members.append(("outputBytes", .integer(completion.size)))
+        case .failure(let error): event.error = error.message
+        case .success(let value) where completion.size <= WorkflowEvents.maximumOutput: event.output = value.json
+        case .success: event.outputBytes = completion.size
         }
-        return .object(members)
+        return event
     }
 }

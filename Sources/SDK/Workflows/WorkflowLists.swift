@@ -37,7 +37,7 @@ public struct ApprovalRequest: Codable, Sendable, Hashable {
         /// - Parameter error: The error that has left the outcome unknown.
         case unknownOutcome(error: String)
 
-        /// The members with which the HTTP API and notifications describe the kind.
+        /// The members with which notifications describe the kind.
         var members: [JSONValue.Member] {
             switch self {
             case .approval: [("kind", "approval"), ("error", .null)]
@@ -105,18 +105,6 @@ public struct ApprovalRequest: Codable, Sendable, Hashable {
                 nextStep: "Use an id such as order-7/3 from the list of requests. In a URL, write the slash as %2F.")
         }
         return (String(id[..<slash]), step)
-    }
-
-    /// The HTTP API's representation of the request.
-    package var json: JSONValue {
-        .object(
-            [
-                ("id", .string(id)), ("workflowId", .string(workflowID)), ("step", .string(step)),
-                ("title", .string(title)), ("details", .string(details)), ("approvers", .string(approvers)),
-                ("since", .time(since)), ("deadline", .time(deadline)),
-                ("pastDecisions", .array(pastDecisions.map(\.json))), ("requester", .string(requester)),
-                ("tool", .string(tool)),
-            ] + kind.members)
     }
 }
 

@@ -6,6 +6,17 @@ package import OrchestraCore
 /// A node is a string, or an object with `tag`, `children` and a few attributes. The tags are a fixed set of HTML
 /// element names. Raw HTML becomes text, an image becomes a link, and a link must use `http`, `https` or `mailto`.
 package enum Markdown {
+    package typealias Node = StringOr<Element>
+
+    package struct Element: APIValue, Equatable {
+        package var tag: String
+        package var children: [Node]
+        /// The number of the first item of an ordered list.
+        package var start: Int?
+        /// The URL of a link.
+        package var href: String?
+    }
+
     /// The size above which a text is not parsed, in bytes. The parser needs quadratic time for some inputs.
     package static let maximumBytes = 32 << 10
     private static let maximumDepth = 20
@@ -25,7 +36,7 @@ package enum Markdown {
     private static let registration: Void = cmark_gfm_core_extensions_ensure_registered()
 
     /// Returns the nodes of a text. A text above ``maximumBytes`` is returned as a single string.
-    package static func parse(_ text: String) -> JSONValue {
+    package static func parse(_ text: String) -> [Node] {
         guard text.utf8.count <= maximumBytes else { return [.string(text)] }
         _ = registration
         let parser = cmark_parser_new(CMARK_OPT_DEFAULT)
@@ -43,9 +54,9 @@ package enum Markdown {
     }
 
     /// Returns `nil` if the nodes are nested too deeply, or if their URLs are too long.
-    private static func children(of parent: OpaquePointer, depth: Int, _ urlBytes: inout Int) -> JSONValue? {
+    private static func children(of parent: OpaquePointer, depth: Int, _ urlBytes: inout Int) -> [Node]? {
         guard depth <= maximumDepth else { return nil }
-        var nodes: [JSONValue] = []
+        var nodes: [Node] = []
         var next = cmark_node_first_child(parent)
         while let node = next {
             urlBytes += cmark_node_get_url(node).map { String(cString: $0).utf8.count } ?? 0
@@ -55,35 +66,35 @@ package enum Markdown {
             nodes.append(convert(node, inner))
             next = cmark_node_next(node)
         }
-        return .array(nodes)
+        return nodes
     }
 
-    private static func convert(_ node: OpaquePointer, _ children: JSONValue) -> JSONValue {
+    private static func convert(_ node: OpaquePointer, _ children: [Node]) -> Node {
         func text(_ pointer: UnsafePointer<CChar>?) -> String { pointer.map { String(cString: $0) } ?? "" }
-        func element(_ tag: String, content: JSONValue? = nil, attributes: [JSONValue.Member] = []) -> JSONValue {
-            .object([("tag", .string(tag)), ("children", content ?? children)] + attributes)
+        func element(_ tag: String, content: [Node]? = nil) -> Node {
+            .other(Element(tag: tag, children: content ?? children))
         }
         let type = text(cmark_node_get_type_string(node))
-        let literal = JSONValue.string(text(cmark_node_get_literal(node)))
+        let literal = Node.string(text(cmark_node_get_literal(node)))
         switch type {
-        case "softbreak": return "\n"
+        case "softbreak": return .string("\n")
         case "heading": return element("h\(cmark_node_get_heading_level(node))")
         case "code": return element("code", content: [literal])
         case "code_block": return element("pre", content: [literal])
         case "html_block": return element("p", content: [literal])
         case "list" where cmark_node_get_list_type(node) == CMARK_ORDERED_LIST:
-            return element("ol", content: nil, attributes: [("start", .integer(Int(cmark_node_get_list_start(node))))])
+            return .other(Element(tag: "ol", children: children, start: Int(cmark_node_get_list_start(node))))
         case "list": return element("ul")
         case "table_cell":
             return element(text(cmark_node_get_type_string(cmark_node_parent(node))) == "table_header" ? "th" : "td")
         case "link", "image":
             let url = text(cmark_node_get_url(node))
-            let label: JSONValue = type == "image" ? .array(["Image: "] + (children.arrayValue ?? [])) : children
+            let label = type == "image" ? [.string("Image: ")] + children : children
             guard ["http://", "https://", "mailto:"].contains(where: url.lowercased().hasPrefix)
             else {
                 return element("span", content: label)
             }
-            return element("a", content: label == [] ? [.string(url)] : label, attributes: [("href", .string(url))])
+            return .other(Element(tag: "a", children: label.isEmpty ? [.string(url)] : label, href: url))
         default: return tags[type].map { element($0) } ?? literal
         }
     }

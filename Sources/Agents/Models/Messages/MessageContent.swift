@@ -55,6 +55,10 @@ public struct MessageContent: Codable, Sendable, Hashable, ExpressibleByStringIn
     }
 }
 
+extension MessageContent: JSONUnion {
+    package static var alternatives: [any Decodable.Type] { [String.self, [ContentPart].self] }
+}
+
 /// One part of a message's content.
 ///
 /// In JSON, a part is an object with one member that names its case, such as `{"text": "Hello"}`.

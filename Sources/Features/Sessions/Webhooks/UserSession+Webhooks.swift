@@ -16,17 +16,17 @@ extension UserSession {
     /// Returns the deliveries of the notifications on one page of the inbox, in their HTTP representation.
     package func deliveries(
         of id: String, after cursor: Int, limit: Int
-    ) async throws -> (deliveries: [JSONValue], page: InboxPage) {
+    ) async throws -> (deliveries: [API.Delivery], page: InboxPage) {
         let subscription = try await subscription(id)
         _ = try subscription.requiredWebhook()
         let page = try await notifications(after: cursor, limit: limit)
-        let found = try await withThrowingTaskGroup(of: (Int, JSONValue).self) { group in
+        let found = try await withThrowingTaskGroup(of: API.Delivery.self) { group in
             for entry in page.entries where entry.webhooks.contains(id) {
-                group.addTask { (entry.sequence, try await describeDelivery(of: entry, to: subscription)) }
+                group.addTask { try await describeDelivery(of: entry, to: subscription) }
             }
             return try await group.reduce(into: []) { $0.append($1) }
         }
-        return (found.sorted { $0.0 < $1.0 }.map(\.1), page)
+        return (found.sorted { $0.sequence < $1.sequence }, page)
     }
 
     /// Sends a notification to a webhook again, under the same id. A pending delivery makes its next attempt now.
@@ -56,7 +56,7 @@ extension UserSession {
 
     private func key(of delivery: WebhookDelivery) -> String { Tenant(owning: grain.id.key).key(delivery.id) }
 
-    private func describeDelivery(of entry: InboxEntry, to subscription: Subscription) async throws -> JSONValue {
+    private func describeDelivery(of entry: InboxEntry, to subscription: Subscription) async throws -> API.Delivery {
         let delivery = WebhookDelivery(entry.notification, to: subscription, of: grain.id.key)
         var status: WebhookDelivery.Status?
         do throws(OrchestraError) {
@@ -68,12 +68,9 @@ extension UserSession {
             // The workflow is about to start, or it was deleted after its retention period.
             if .now < entry.notification.timestamp + .minutes(1) { status = WebhookDelivery.Status() }
         }
-        return [
-            "id": .string(delivery.id), "sequence": .integer(entry.sequence),
-            "notificationId": .string(entry.notification.id), "type": .string(entry.notification.topic),
-            "status": .string(status?.state.rawValue ?? "unknown"), "attempts": .integer(status?.attempts ?? 0),
-            "lastAttemptAt": .time(status?.lastAttemptAt), "nextAttemptAt": .time(status?.nextAttemptAt),
-            "lastError": .string(status?.lastError),
-        ]
+        return API.Delivery(
+            id: delivery.id, sequence: entry.sequence, notificationId: entry.notification.id,
+            type: entry.notification.topic, status: API.Delivery.Status(status?.state), attempts: status?.attempts ?? 0,
+            lastAttemptAt: status?.lastAttemptAt, nextAttemptAt: status?.nextAttemptAt, lastError: status?.lastError)
     }
 }

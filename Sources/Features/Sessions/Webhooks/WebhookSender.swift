@@ -78,7 +78,7 @@ package struct WebhookSender: Sendable {
     }
 
     private static func request(for delivery: WebhookDelivery, to webhook: Webhook, now: Timestamp) -> HTTPRequest {
-        let body = delivery.notification.json.jsonBytes
+        let body = API.Notification(delivery.notification).json.jsonBytes
         let timestamp = "\(now.millisecondsSinceEpoch / 1_000)"
         let signatures = webhook.secrets(at: now).compactMap {
             WebhookSignature.sign(body, id: delivery.id, timestamp: timestamp, secret: $0)

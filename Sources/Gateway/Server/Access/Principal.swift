@@ -103,8 +103,8 @@ struct Principal: Sendable {
 
     /// Returns the response body for a request that changed a workflow. It has details only for a caller with
     /// `workflows:read`.
-    func shown(_ workflow: WorkflowSnapshot) -> JSONValue {
-        guard !scopes.contains(.readWorkflows) else { return workflow.json }
-        return .object([("workflowId", .string(workflow.workflowID)), ("status", .string(workflow.status.rawValue))])
+    func shown(_ workflow: WorkflowSnapshot) -> API.Workflow {
+        guard !scopes.contains(.readWorkflows) else { return API.Workflow(workflow) }
+        return API.Workflow(id: workflow.workflowID, status: API.Workflow.Status(workflow.status))
     }
 }

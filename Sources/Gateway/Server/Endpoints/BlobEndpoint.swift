@@ -14,7 +14,7 @@ struct BlobEndpoint: Sendable {
     let bodies: RequestBodies
 
     /// Handles `POST /v1/blobs`. The body is the blob's contents.
-    func upload(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    func upload(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.Blob> {
         let type = request.headers[.contentType]?.prefix { $0 != ";" }.lowercased().trimmingWhiteSpace() ?? ""
         guard !type.hasPrefix("multipart/") else {
             throw Problem(
@@ -29,19 +29,14 @@ struct BlobEndpoint: Sendable {
         return try await bodies.readLarge(request, context: context) { body in
             let id = try await blobs.write(
                 Array(body.readableBytesView), mediaType: mediaType, name: name, salt: context.caller.ownerID ?? "")
-            var response = Response.json(
-                .created,
-                [
-                    "id": .string(id), "mediaType": .string(mediaType), "name": .string(name),
-                    "size": .integer(body.readableBytes),
-                ])
-            response.headers[.location] = "/v1/blobs/\(id)"
-            return response
+            var reply = try Reply(API.Blob(id: id, mediaType: mediaType, name: name, size: body.readableBytes))
+            reply.headers[.location] = "/v1/blobs/\(id)"
+            return reply
         }
     }
 
     /// Handles `GET /v1/blobs/{id}`.
-    func download(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    func download(_ request: Request, _ context: Routes.Context) async throws -> BinaryReply {
         let key = try context.workflowID(isChange: false)
         let blobs = calls.from(context).cluster.blobs(of: key)
         let id = Tenant(owning: key).removingPrefixes(from: key)
@@ -53,7 +48,7 @@ struct BlobEndpoint: Sendable {
         // A browser must never run an uploaded page with the gateway's origin.
         response.headers[.contentDisposition] = "attachment"
         response.headers[.contentSecurityPolicy] = "sandbox"
-        return response
+        return BinaryReply(base: response)
     }
 
     private static func isMediaType(_ text: String) -> Bool {

@@ -2,17 +2,18 @@ import Hummingbird
 import NIOCore
 import OrchestraCore
 import OrchestraGrains
+import OrchestraMembershipNetwork
 import ServiceLifecycle
 
 /// The endpoints that inspect and operate the cluster.
 struct ClusterEndpoint: Sendable {
-    /// The cluster's members as JSON, or `nil` if this gateway is not a member.
-    let members: ResponseCache?
-    /// The partition placement as JSON, or `nil` if this gateway is not a member.
-    let placement: ResponseCache?
-    /// The worker pools as JSON. Like `deadLetters`, it is `nil` if the gateway has no Kafka connection.
-    let agents: ResponseCache?
-    let deadLetters: ResponseCache?
+    /// The cluster's members, or `nil` if this gateway is not a member.
+    let members: ResponseCache<ClusterMembers>?
+    /// The partition placement, or `nil` if this gateway is not a member.
+    let placement: ResponseCache<ClusterPlacement>?
+    /// The worker pools. Like `deadLetters`, it is `nil` if the gateway has no Kafka connection.
+    let agents: ResponseCache<API.PoolList>?
+    let deadLetters: ResponseCache<[API.DeadLetter]>?
     let kafka: KafkaEndpoint?
     /// Delivers messages that are addressed to a silo instead of a grain.
     let silos: any GrainCallHandler
@@ -26,17 +27,17 @@ struct ClusterEndpoint: Sendable {
     /// See ``GatewayConfiguration/clusterProblem``.
     var clusterProblem: @Sendable () -> String? = { nil }
 
-    func serve(_ answer: ResponseCache?) -> Routes.Handler {
+    func serve<Body>(_ answer: ResponseCache<Body>?) -> Routes.BodylessHandler<Reply<Body>> {
         { _, _ in
             guard let answer else {
                 throw Problem(.notFound, code: "notFound", detail: "This gateway is not a member of a cluster.")
             }
-            return .encoded(.ok, ByteBuffer(bytes: try await answer.get().bytes))
+            return Reply(encoded: .json(.ok, text: try await answer.get().bytes))
         }
     }
 
     /// Handles `POST /v1/cluster/members/{id}/drain`.
-    func drain(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    func drain(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.StoppingMember> {
         let id = context.parameters.get("id")?.percentDecoded ?? ""
         do throws(OrchestraError) {
             _ = try await silos.handle(SiloMessage.drain(silo: id).request(timeLeft: .seconds(5)))
@@ -44,25 +45,23 @@ struct ClusterEndpoint: Sendable {
             // The silo continues to drain after the call times out.
             guard error.code == .deadlineExceeded else { throw error }
         }
-        return .json(.accepted, ["id": .string(id), "status": "draining"])
+        return try Reply(API.StoppingMember(id: id, status: .draining))
     }
 
     /// Handles `POST /v1/cluster/members/{id}/kill`.
-    func kill(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    func kill(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.StoppingMember> {
         let id = context.parameters.get("id")?.percentDecoded ?? ""
-        let known = try await members?.get().bytes ?? []
-        guard let killProcess,
-            try JSONValue(parsing: known)["members"]?.arrayValue?.contains(where: { $0["id"]?.stringValue == id })
-                == true
+        guard let killProcess, let list = try await members?.get().bytes,
+            try ClusterMembers(json: list).members.contains(where: { $0.id == id })
         else {
             throw Problem(.notFound, code: "notFound", detail: "The member \"\(id)\" was not found.")
         }
         killProcess(id)
-        return .json(.accepted, ["id": .string(id), "status": "killed"])
+        return try Reply(API.StoppingMember(id: id, status: .killed))
     }
 
     /// Handles `POST /v1/dead-letters/{partition}/{offset}/replay`.
-    func replay(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    func replay(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.ReplayedRecord> {
         guard let partition = context.parameters.get("partition").flatMap({ Int32($0) }), partition >= 0,
             let offset = context.parameters.get("offset").flatMap({ Int64($0) }), offset >= 0, let kafka
         else {
@@ -75,7 +74,7 @@ struct ClusterEndpoint: Sendable {
             problem.isInternal = true
             throw problem
         }
-        return .json(.accepted, try await kafka.replay(partition: partition, offset: offset))
+        return try await Reply(kafka.replay(partition: partition, offset: offset))
     }
 
     func metrics(_ request: Request, _ context: Routes.Context) throws(Problem) -> Response {
@@ -97,7 +96,7 @@ struct ClusterEndpoint: Sendable {
             .serviceUnavailable, code: "unavailable",
             detail: "The gateway is not ready: \(missing.joined(separator: "; "))",
             retryAfter: 1)
-        problem.members = [("missing", .array(missing.map(JSONValue.string)))]
+        problem.unavailableReasons = missing
         throw problem
     }
 }

@@ -1,11 +1,20 @@
 import Hummingbird
 import OrchestraCore
+import OrchestraMembershipNetwork
 import OrchestraTransport
 import OrchestraWorkflows
 import ServiceLifecycle
 
 /// The endpoints that stream workflow and cluster events as Server-Sent Events.
 struct EventEndpoint: Sendable {
+    enum WorkflowEvents: EventCatalog {
+        static var events: [any APIEvent.Type] { API.workflowEvents }
+    }
+
+    enum ClusterEvents: EventCatalog {
+        static var events: [any APIEvent.Type] { [ClusterMembers.self, ClusterPlacement.self] }
+    }
+
     let calls: WorkflowCalls
     let reports: ClusterEndpoint
     /// Limits the number of concurrent streams.
@@ -13,14 +22,14 @@ struct EventEndpoint: Sendable {
 
     /// Handles `GET /v1/workflows/{id}/events`. Streams the workflow's steps, their results and its status until the
     /// workflow finishes.
-    func workflow(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    func workflow(_ request: Request, _ context: Routes.Context) async throws -> EventReply<WorkflowEvents> {
         let id = try context.workflowID(isChange: false)
         let calls = calls.from(context)
         // Fetch the first batch before the stream starts, so that an error can still set the HTTP status.
         let first = try await next(id, after: request.headers[.lastEventID], timeout: .zero, calls)
         // A browser reconnects whenever a stream ends, unless it receives 204.
-        if let first, first.events.isEmpty, first.isLast { return Response(status: .noContent) }
-        return try .events(streams, for: context.holder) { writer in
+        if let first, first.events.isEmpty, first.isLast { return EventReply(base: Response(status: .noContent)) }
+        let response = try Response.events(streams, for: context.holder) { writer in
             var reply = first
             var last = request.headers[.lastEventID]
             while context.isStillAdmitted {
@@ -33,6 +42,7 @@ struct EventEndpoint: Sendable {
                 reply = try await next(id, after: last, timeout: Response.pingInterval, calls)
             }
         }
+        return EventReply(base: response)
     }
 
     /// Returns the next events, or `nil` if there were none within the timeout or the owner is unavailable.
@@ -53,16 +63,18 @@ struct EventEndpoint: Sendable {
     }
 
     /// Handles `GET /v1/events`. Streams the members and the partition placement whenever they change.
-    func cluster(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        try .events(streams, for: context.holder) { writer in
+    func cluster(_ request: Request, _ context: Routes.Context) async throws -> EventReply<ClusterEvents> {
+        let response = try Response.events(streams, for: context.holder) { writer in
             var sentVersions: [Int?] = [nil, nil]
             var pingAt = ContinuousClock.now + Response.pingInterval
             while true {
-                for (index, (name, answer)) in [("members", reports.members), ("placement", reports.placement)]
-                    .enumerated()
-                {
-                    // A report that fails is requested again in the next round, and the stream stays open.
-                    guard let answer = try? await answer?.get(), answer.version != sentVersions[index] else { continue }
+                // A report that fails is requested again in the next round, and the stream stays open.
+                let latest = [
+                    (ClusterMembers.eventName, try? await reports.members?.get()),
+                    (ClusterPlacement.eventName, try? await reports.placement?.get()),
+                ]
+                for (index, (name, answer)) in latest.enumerated() {
+                    guard let answer, answer.version != sentVersions[index] else { continue }
                     sentVersions[index] = answer.version
                     guard context.isStillAdmitted else { return }
                     try await writer.send(name, id: "\(sentVersions[0] ?? 0)-\(sentVersions[1] ?? 0)", answer.bytes)
@@ -76,5 +88,6 @@ struct EventEndpoint: Sendable {
                 try await cancelWhenGracefulShutdown { try await Task.sleep(for: .seconds(1)) }
             }
         }
+        return EventReply(base: response)
     }
 }

@@ -8,24 +8,17 @@ struct GrainEndpoint: Sendable {
     /// The commands and queries of each grain type, by name.
     let methods: [GrainType: [String: GrainCallRequest.Kind]]
     let limits: GatewayLimits
-    let bodies: RequestBodies
 
     /// Handles `GET /v1/grains/{type}/{key}`.
-    func describe(_ request: Request, _ context: Routes.Context) throws(Problem) -> Response {
+    func describe(_ request: Request, _ context: Routes.Context) throws -> Reply<API.GrainDescription> {
         let (id, methods) = try grain(context, method: nil)
-        func names(_ kind: GrainCallRequest.Kind) -> JSONValue {
-            .array(methods.filter { $0.value == kind }.keys.sorted().map(JSONValue.string))
-        }
-        return .json(
-            .ok,
-            [
-                "type": .string(id.type.name), "key": .string(id.key), "commands": names(.command),
-                "queries": names(.query),
-            ])
+        func names(_ kind: GrainCallRequest.Kind) -> [String] { methods.filter { $0.value == kind }.keys.sorted() }
+        return try Reply(
+            API.GrainDescription(type: id.type.name, key: id.key, commands: names(.command), queries: names(.query)))
     }
 
     /// Handles `POST /v1/grains/{type}/{key}/{method}`, with the command or query as the body.
-    func call(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    func call(_ body: API.UserData, request: Request, context: Routes.Context) async throws -> Reply<API.UserData> {
         let name = context.parameters.get("method")?.percentDecoded ?? ""
         let (id, methods) = try grain(context, method: name)
         guard let kind = methods[name] else {
@@ -38,14 +31,12 @@ struct GrainEndpoint: Sendable {
         let key = try request.idempotencyKey().map { key in
             context.caller.isRestricted ? WorkflowIdentity.id(forKey: key, of: context.caller) : key
         }
-        return try await bodies.json(request, context: context) { body in
-            var call = GrainCallRequest(
-                requestID: key ?? GeneratedRequestID.make(for: limits.callTimeout * 2), grain: id, kind: kind,
-                method: name, payload: (body ?? .object([])).jsonBytes[...], timeLeft: limits.callTimeout * 2)
-            call.caller = context.caller
-            try limits.check(inputSize: call.payload.count)
-            return .json(.ok, text: try await handler.handle(call).payload)
-        }
+        var call = GrainCallRequest(
+            requestID: key ?? GeneratedRequestID.make(for: limits.callTimeout * 2), grain: id, kind: kind,
+            method: name, payload: (body.value ?? .object([])).jsonBytes[...], timeLeft: limits.callTimeout * 2)
+        call.caller = context.caller
+        try limits.check(inputSize: call.payload.count)
+        return Reply(encoded: .json(.ok, text: try await handler.handle(call).payload))
     }
 
     private func grain(

@@ -13,14 +13,12 @@ struct InspectionEndpoint: Sendable {
     private static let maximumSearched = 1_000
     /// The maximum total size of the step inputs in a response, in bytes.
     private static let maximumInputBytes = 1 << 20
-    private static let maximumMarkdownTexts = 8
 
     let services: UserServices
 
     private var bodies: RequestBodies { services.bodies }
 
     func add(to routes: inout Routes) {
-        let object: JSONValue = ["type": "object"]
         routes.get(
             "/v1/conversations",
             Endpoint(
@@ -32,41 +30,36 @@ struct InspectionEndpoint: Sendable {
                     .text("text", "Filters by a part of the first message, the user's name or the id."),
                     .text("after", "The `next` cursor of the previous page.", pattern: GatewayAPI.cursor),
                     .number("limit", "The page size.", in: 1...200, default: 50),
-                ], answer: object), handler: conversations)
+                ]), handler: conversations)
         routes.get(
             "/v1/workflows/{id}/model-calls",
             Endpoint(
                 "modelCalls", summary: "Lists a conversation's model requests with their tokens, cost and duration.",
-                for: .readWorkflows, or: GatewayAPI.readers, answer: object), handler: modelCalls)
+                for: .readWorkflows, or: GatewayAPI.readers), handler: modelCalls)
         routes.get(
             "/v1/workflows/{id}/model-calls/{index}",
             Endpoint(
                 "modelCall", summary: "Returns the instructions, messages and response of one model request.",
-                for: .manageWorkflows, answer: object), handler: modelCall)
+                for: .manageWorkflows), handler: modelCall)
         routes.get(
             "/v1/workflows/{id}/inputs",
-            Endpoint(
-                "inputs", summary: "Returns the input of a workflow and of its steps.", for: .manageWorkflows,
-                answer: object),
+            Endpoint("inputs", summary: "Returns the input of a workflow and of its steps.", for: .manageWorkflows),
             handler: inputs)
         routes.get(
             "/v1/cluster/statistics",
             Endpoint(
                 "statistics", summary: "Returns the workers' tasks, tokens and cost for each of the last 60 minutes.",
-                for: .readCluster, answer: object), handler: statistics)
-        let texts: JSONValue = [
-            "type": "array", "items": APISchemas.text, "maxItems": .integer(InspectionEndpoint.maximumMarkdownTexts),
-        ]
+                for: .readCluster), handler: statistics)
         routes.post(
             "/v1/markdown",
             Endpoint(
                 "markdown", summary: "Parses Markdown texts into trees that are safe to show.", for: .readWorkflows,
-                or: GatewayAPI.readers,
-                body: APISchemas.object([("texts", texts)], required: ["texts"], isClosed: true),
-                answer: object), handler: markdown)
+                or: GatewayAPI.readers), handler: markdown)
     }
 
-    private func conversations(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    private func conversations(
+        _ request: Request, _ context: Routes.Context
+    ) async throws -> Reply<API.ConversationList> {
         let parameters = try QueryParameters(request.uri.query, known: ["agent", "owner", "text", "after", "limit"])
         let limit = try parameters.number("limit", in: 1...200, default: 50)
         let text = parameters["text"]?.lowercased() ?? ""
@@ -79,7 +72,7 @@ struct InspectionEndpoint: Sendable {
         }
         let cluster = services.calls.cluster.listing(for: context)
         return try await bodies.admit(context) {
-            var rows: [JSONValue] = []
+            var rows: [API.ConversationSummary] = []
             var cursor: String? = parameters.cursor
             var searched: Int = 0
             var isIncomplete: Bool = false
@@ -94,39 +87,35 @@ struct InspectionEndpoint: Sendable {
                 searched = searched + limit
                 isIncomplete = isIncomplete || page.isIncomplete
             } while cursor != nil && rows.count < limit && searched < InspectionEndpoint.maximumSearched
-            return .json(
-                .ok, ["conversations": .array(rows), "next": .string(cursor), "incomplete": .bool(isIncomplete)])
+            return try Reply(API.ConversationList(conversations: rows, next: cursor, incomplete: isIncomplete))
         }
     }
 
-    private static func row(_ workflow: WorkflowSnapshot, _ summary: ConversationOverview?) -> JSONValue {
-        [
-            "id": .string(workflow.workflowID), "owner": .string(workflow.owner),
-            "agent": .string(workflow.searchAttributes?[ConversationOverview.agentAttribute]),
-            "status": .string(workflow.status.rawValue), "startedAt": .time(workflow.acceptedAt),
-            "firstMessage": .string(summary?.firstMessage), "turns": .integer(summary?.turns ?? 0),
-            "usage": summary?.usage?.members ?? .null,
-        ]
+    private static func row(_ workflow: WorkflowSnapshot, _ summary: ConversationOverview?) -> API.ConversationSummary {
+        API.ConversationSummary(
+            id: workflow.workflowID, owner: workflow.owner,
+            agent: workflow.searchAttributes?[ConversationOverview.agentAttribute],
+            status: API.Workflow.Status(workflow.status), startedAt: workflow.acceptedAt,
+            firstMessage: summary?.firstMessage, turns: summary?.turns ?? 0,
+            usage: summary?.usage.map(API.Usage.init(_:)))
     }
 
-    private func modelCalls(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    private func modelCalls(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.ModelCallList> {
         let id = try context.workflowID(isChange: false)
         let cluster = services.calls.from(context).cluster
         let transcript = try await bodies.admit(context) {
             try await cluster.recordedTranscript(of: id, largeMessageBytes: 0)
         }
-        let calls = transcript.calls.map { index, call, usage -> JSONValue in
-            [
-                "index": .integer(index), "agent": .string(call.agent), "model": .string(call.model),
-                "startedAt": .time(call.startedAt), "milliseconds": .integer(Int(call.milliseconds)),
-                "attempts": .integer(call.attempt), "usage": usage?.members ?? .null,
-            ]
+        let calls = transcript.calls.map { index, call, usage in
+            API.ModelCallSummary(
+                index: index, agent: call.agent, model: call.model, startedAt: call.startedAt,
+                milliseconds: Int(call.milliseconds), attempts: call.attempt, usage: usage.map(API.Usage.init(_:)))
         }
-        let members = transcript.members.map { JSONValue.object([("name", .string($0)), ("workflowId", .string($1))]) }
-        return .json(.ok, ["calls": .array(calls), "members": .array(members)])
+        let members = transcript.members.map { API.ModelCallList.Member(name: $0.name, workflowId: $0.workflowID) }
+        return try Reply(API.ModelCallList(calls: calls, members: members))
     }
 
-    private func modelCall(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    private func modelCall(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.ModelCall> {
         let id = try context.workflowID(isChange: false)
         let cluster = services.calls.from(context).cluster
         let transcript = try await bodies.admit(context) {
@@ -137,57 +126,47 @@ struct InspectionEndpoint: Sendable {
                 .notFound, code: "notFound", detail: "The conversation has no model request with this index.",
                 nextStep: "Use an index from the list of model calls.")
         }
-        return .json(
-            .ok,
-            [
-                "turn": .integer(transcript.turn(of: index)), "instructions": .string(exchange.setup?.instructions),
-                "tools": .array((exchange.setup?.tools ?? []).map(JSONValue.string)),
-                "messages": .array(exchange.messages.map(\.json)), "response": exchange.response.json,
-            ])
+        return try Reply(
+            API.ModelCall(
+                turn: transcript.turn(of: index), instructions: exchange.setup?.instructions,
+                tools: exchange.setup?.tools ?? [], messages: exchange.messages.map(API.Message.init(_:)),
+                response: API.Message(exchange.response)))
     }
 
-    private func inputs(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    private func inputs(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.WorkflowInputs> {
         let id = try context.workflowID(isChange: false)
         let cluster = services.calls.from(context).cluster
         let history = try await bodies.admit(context) { try await cluster.history(of: id) }
-        var steps: [JSONValue.Member] = []
+        var steps: [String: String] = [:]
         var room: Int = InspectionEndpoint.maximumInputBytes
         for step in history.steps.reversed() where ![.entries, .event].contains(step.request.kind) {
             guard let input = step.request.input, input.utf8.count <= room else { continue }
             room -= input.utf8.count
-            steps.append((step.request.name, .string(input)))
+            steps[step.request.name] = input
         }
-        return .json(.ok, ["input": history.input.json, "steps": .object(steps)])
+        return try Reply(API.WorkflowInputs(input: history.input.json, steps: steps))
     }
 
-    private func statistics(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    private func statistics(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.Statistics> {
         let minutes = try await bodies.admit(context) { try await services.calls.cluster.taskStatistics() }
-        let rows = minutes.map { start, minute -> JSONValue in
-            func duration(_ quantile: Double) -> JSONValue {
-                minute.milliseconds(atQuantile: quantile).map { .number($0) } ?? .null
-            }
-            return [
-                "start": .time(start), "tasks": .integer(minute.tasks), "failures": .integer(minute.failures),
-                "medianMilliseconds": duration(0.5), "p95Milliseconds": duration(0.95),
-                "waitingTasks": .number(minute.waitingSeconds / 60), "tokens": .integer(minute.tokens),
-                "cost": .number(minute.cost / 1e6),
-            ]
+        let rows = minutes.map { start, minute in
+            API.Statistics.Minute(
+                start: start, tasks: minute.tasks, failures: minute.failures,
+                medianMilliseconds: minute.milliseconds(atQuantile: 0.5),
+                p95Milliseconds: minute.milliseconds(atQuantile: 0.95), waitingTasks: minute.waitingSeconds / 60,
+                tokens: minute.tokens, cost: minute.cost / 1e6)
         }
-        return .json(.ok, ["minutes": .array(rows)])
+        return try Reply(API.Statistics(minutes: rows))
     }
 
-    private func markdown(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        try await bodies.members(["texts"], of: request, context: context) { body in
-            let limit = InspectionEndpoint.maximumMarkdownTexts
-            guard let values = body["texts"]?.arrayValue, values.count <= limit,
-                values.allSatisfy({ $0.stringValue != nil })
-            else {
-                throw Problem.invalid("\"texts\" is missing or invalid.", "Send a list of at most \(limit) strings.")
-            }
-            return .json(.ok, ["documents": .array(await InspectionEndpoint.parse(values.compactMap(\.stringValue)))])
-        }
+    private func markdown(_ body: API.MarkdownRequest, request: Request, context: Routes.Context) async throws
+        -> Reply<API.MarkdownDocuments>
+    {
+        try await InspectionEndpoint.parse(body.texts)
     }
 
     /// Parses on another thread than the event loop, because an unusual text can take long.
-    @concurrent private static func parse(_ texts: [String]) async -> [JSONValue] { texts.map(Markdown.parse) }
+    @concurrent private static func parse(_ texts: [String]) async throws -> Reply<API.MarkdownDocuments> {
+        try Reply(API.MarkdownDocuments(documents: texts.map(Markdown.parse)))
+    }
 }

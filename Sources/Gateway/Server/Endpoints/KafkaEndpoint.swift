@@ -25,19 +25,19 @@ struct KafkaEndpoint: Sendable {
     /// created.
     ///
     /// - Parameter agents: The pool of each of the application's agents, by agent name.
-    func describe(_ agents: [String: AgentPool]) async throws -> JSONValue {
+    func describe(_ agents: [String: AgentPool]) async throws -> API.PoolList {
         let pools = Set(agents.values).union([.default]).sorted { $0.name < $1.name }
         return try await withAdmin { admin in
-            var described: [JSONValue] = []
+            var described: [API.Pool] = []
             for pool in pools {
                 let names = agents.filter { $0.value == pool }.keys.sorted()
                 described.append(try await describe(pool, agents: names, admin: admin))
             }
-            return ["pools": .array(described)]
+            return API.PoolList(pools: described)
         }
     }
 
-    private func describe(_ pool: AgentPool, agents: [String], admin: Admin) async throws -> JSONValue {
+    private func describe(_ pool: AgentPool, agents: [String], admin: Admin) async throws -> API.Pool {
         let count = try await admin.partitionCounts(of: [pool.topic], timeout: KafkaEndpoint.timeout)[pool.topic] ?? 0
         let group = try await admin.describeGroup(pool.groupID, timeout: KafkaEndpoint.timeout)
         var open: Int64 = 0
@@ -48,17 +48,14 @@ struct KafkaEndpoint: Sendable {
             open += max(high - position, 0)
             done += position
         }
-        return [
-            "name": .string(pool.name), "agents": .array(agents.map(JSONValue.string)),
-            "workers": .array(group.members.map(JSONValue.string)), "openTasks": .integer(Int(open)),
-            "doneTasks": .integer(Int(done)),
-        ]
+        return API.Pool(
+            name: pool.name, agents: agents, workers: group.members, openTasks: Int(open), doneTasks: Int(done))
     }
 
     // MARK: Dead letters
 
     /// Returns the most recent dead letters, newest first.
-    func deadLetters() async throws -> JSONValue {
+    func deadLetters() async throws -> [API.DeadLetter] {
         var letters: [(letter: DeadLetter, record: ConsumedRecord)] = []
         for record in try await latest(of: Topics.deadLetters) {
             // Skip a dead letter that cannot be decoded. Operators can inspect it with Kafka tools.
@@ -66,7 +63,7 @@ struct KafkaEndpoint: Sendable {
             letters.append((letter, record))
         }
         letters.sort { $0.letter.at > $1.letter.at }
-        return .array(letters.map { KafkaEndpoint.json($0.letter, $0.record) })
+        return letters.map { KafkaEndpoint.describe($0.letter, in: $0.record) }
     }
 
     /// Returns the dead letter in a record, or `nil` if the record does not contain one.
@@ -82,13 +79,11 @@ struct KafkaEndpoint: Sendable {
         }
     }
 
-    private static func json(_ letter: DeadLetter, _ record: ConsumedRecord) -> JSONValue {
-        [
-            "partition": .integer(Int(record.topicPartition.partition)), "offset": .integer(Int(record.offset)),
-            "topic": .string(letter.topic), "key": .string(record.key.map { String(decoding: $0, as: UTF8.self) }),
-            "code": .string(letter.code), "reason": .string(letter.reason), "attempts": .integer(Int(letter.attempts)),
-            "node": .string(letter.node), "at": .time(letter.at), "bytes": .integer(Int(letter.payloadSize)),
-        ]
+    private static func describe(_ letter: DeadLetter, in record: ConsumedRecord) -> API.DeadLetter {
+        API.DeadLetter(
+            partition: Int(record.topicPartition.partition), offset: Int(record.offset), topic: letter.topic,
+            key: record.key.map { String(decoding: $0, as: UTF8.self) }, code: letter.code, reason: letter.reason,
+            attempts: Int(letter.attempts), node: letter.node, at: letter.at, bytes: Int(letter.payloadSize))
     }
 
     private func latest(of topic: String) async throws -> [ConsumedRecord] {
@@ -149,7 +144,7 @@ struct KafkaEndpoint: Sendable {
     }
 
     /// Appends a copy of a dead letter's original record to the partition that it came from.
-    func replay(partition: Int32, offset: Int64) async throws -> JSONValue {
+    func replay(partition: Int32, offset: Int64) async throws -> API.ReplayedRecord {
         let place = TopicPartition(topic: Topics.deadLetters, partition: partition)
         guard let record = try await self.record(at: offset, of: place),
             let letter = try await deadLetter(in: record)
@@ -197,10 +192,7 @@ struct KafkaEndpoint: Sendable {
         }
         do throws(KafkaError) {
             let offset = try await producer.send(copy)
-            return [
-                "topic": .string(origin.topic), "partition": .integer(Int(origin.partition)),
-                "offset": .integer(Int(offset)),
-            ]
+            return API.ReplayedRecord(topic: origin.topic, partition: Int(origin.partition), offset: Int(offset))
         } catch {
             throw KafkaEndpoint.unavailable(error)
         }

@@ -15,34 +15,30 @@ struct KnowledgeEndpoint: Sendable {
 
     func add(to routes: inout Routes) {
         let collectionName = Endpoint.Parameter.text("name", "The collection's name.", pattern: "^[a-z0-9_-]{1,50}$")
-        func change(_ name: String, _ summary: String, body: String? = nil, more: [Endpoint.Parameter] = []) -> Endpoint
-        {
+        func change(_ name: String, _ summary: String, more: [Endpoint.Parameter] = []) -> Endpoint {
             Endpoint(
                 "knowledge.\(name)", summary: summary, for: .manageWorkflows, parameters: [collectionName] + more,
-                body: body.map(JSONValue.reference),
-                status: .accepted, answer: .reference("KnowledgeUpdate"))
+                status: .accepted)
         }
         routes.get(
             "/v1/knowledge",
             Endpoint(
                 "knowledge.list", summary: "Lists the knowledge collections.", for: .readWorkflows,
-                or: [.manageWorkflows],
-                answer: .reference("KnowledgeCollections"))
+                or: [.manageWorkflows])
         ) { _, context in
             let collections = try await bodies.admit(context) { try await cluster(context).knowledgeCollections() }
-            return .json(.ok, ["collections": .array(collections.map(\.json))])
+            return try Reply(
+                API.KnowledgeCollectionList(collections: collections.map(API.KnowledgeCollection.init(_:))))
         }
         routes.post(
             "/v1/knowledge/{name}/search",
             Endpoint(
                 "knowledge.search", summary: "Searches a knowledge collection.", for: .readWorkflows,
-                or: [.manageWorkflows],
-                parameters: [collectionName], body: .reference("KnowledgeSearch"), answer: .reference("Passages")),
+                or: [.manageWorkflows], parameters: [collectionName]),
             handler: search)
-        routes.post(
-            "/v1/knowledge/{name}/documents",
-            change("add", "Starts a workflow that adds or replaces documents.", body: "KnowledgeDocuments"),
-            handler: addDocuments)
+        var addition = change("add", "Starts a workflow that adds or replaces documents.")
+        addition.acceptsLargeBody = true
+        routes.post("/v1/knowledge/{name}/documents", addition, handler: addDocuments)
         routes.delete(
             "/v1/knowledge/{name}/documents/{path}",
             change(
@@ -50,17 +46,17 @@ struct KnowledgeEndpoint: Sendable {
                 more: [.text("path", "The name of the document or the folder.", pattern: "[^/]")])
         ) { request, context in
             try await bodies.admit(context) {
-                try await accepted(collection(request, context).remove([context.pathParameter("path")]))
+                try await Reply(operation: collection(request, context).remove([context.pathParameter("path")]).id)
             }
         }
         routes.post(
             "/v1/knowledge/{name}/reindex", change("reindex", "Starts a workflow that embeds a collection again.")
         ) { request, context in
-            try await bodies.admit(context) { try await accepted(collection(request, context).reindex()) }
+            try await bodies.admit(context) { try await Reply(operation: collection(request, context).reindex().id) }
         }
         routes.delete("/v1/knowledge/{name}", change("delete", "Starts a workflow that deletes a collection.")) {
             request, context in
-            try await bodies.admit(context) { try await accepted(collection(request, context).delete()) }
+            try await bodies.admit(context) { try await Reply(operation: collection(request, context).delete().id) }
         }
     }
 
@@ -75,66 +71,21 @@ struct KnowledgeEndpoint: Sendable {
         return try cluster(context).traced(as: span.header).knowledge(context.pathParameter("name"))
     }
 
-    private func accepted(_ update: WorkflowHandle<KnowledgeUpdate>) -> Response {
-        var response = Response.json(.accepted, ["workflowId": .string(update.id)])
-        response.locate(workflow: update.id)
-        return response
-    }
-
-    private func addDocuments(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        struct Document: Decodable {
-            var name: String
-            var text: String
-            var metadata: [String: String]?
+    private func addDocuments(_ body: API.AddDocumentsRequest, request: Request, context: Routes.Context)
+        async throws -> Reply<API.Operation>
+    {
+        let documents = body.documents.map {
+            KnowledgeDocument(name: $0.name, text: $0.text, metadata: $0.metadata ?? [:])
         }
-        return try await bodies.members(
-            ["documents", "replaceFolder"], of: request, context: context, mayBeLarge: true
-        ) { body in
-            let documents = try body.decode([Document].self, "documents").map {
-                KnowledgeDocument(name: $0.name, text: $0.text, metadata: $0.metadata ?? [:])
-            }
-            return accepted(
-                try await collection(request, context).add(documents, replacingFolder: body.text("replaceFolder")))
-        }
+        let update = try await collection(request, context).add(documents, replacingFolder: body.replaceFolder)
+        return try Reply(operation: update.id)
     }
 
-    private func search(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        try await bodies.members(["query", "filter", "limit", "mode"], of: request, context: context) { body in
-            let passages = try await collection(request, context).search(
-                body.decode(String.self, "query"), filter: body.decode([String: String]?.self, "filter") ?? [:],
-                limit: body.decode(Int?.self, "limit") ?? 5, mode: body.decode(SearchMode?.self, "mode") ?? .vector)
-            return .json(.ok, ["passages": .array(passages.map(\.json))])
-        }
-    }
-}
-
-extension [String: JSONValue] {
-    /// Decodes a member. A missing member counts as null.
-    func decode<Member: Decodable>(_: Member.Type, _ name: String) throws(Problem) -> Member {
-        do {
-            return try MessageCoding.decode(Member.self, from: (self[name] ?? .null).jsonBytes[...])
-        } catch {
-            throw Problem.invalid(
-                "\"\(name)\" is missing or invalid: \(error.message)", "See its schema at /openapi.json.")
-        }
-    }
-}
-
-extension KnowledgeInfo {
-    fileprivate var json: JSONValue {
-        [
-            "name": .string(name), "model": .string(model), "dimensions": .integer(dimensions), "store": .string(store),
-            "documents": .integer(documentCount), "chunks": .integer(chunkCount), "updatedAt": .time(updatedAt),
-        ]
-    }
-}
-
-extension Passage {
-    fileprivate var json: JSONValue {
-        var json = citation.json
-        json.set("text", .string(text))
-        json.set("metadata", .object(metadata.mapValues(JSONValue.string)))
-        json.set("score", .number(score))
-        return json
+    private func search(
+        _ body: API.SearchRequest, request: Request, context: Routes.Context
+    ) async throws -> Reply<API.PassageList> {
+        let passages = try await collection(request, context).search(
+            body.query, filter: body.filter ?? [:], limit: body.limit ?? 5, mode: body.mode ?? .vector)
+        return try Reply(API.PassageList(passages: passages.map(API.Passage.init(_:))))
     }
 }

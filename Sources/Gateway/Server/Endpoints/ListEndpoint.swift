@@ -10,7 +10,7 @@ struct ListEndpoint: Sendable {
     let bodies: RequestBodies
 
     /// Handles `GET /v1/workflows`.
-    func workflows(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    func workflows(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.WorkflowList> {
         let parameters = try QueryParameters(
             request.uri.query, known: WorkflowFilter.parameterNames + ["limit", "after"])
         let filter = try WorkflowFilter { parameters[$0] }
@@ -21,28 +21,26 @@ struct ListEndpoint: Sendable {
                 after: parameters.cursor,
                 timeout: limits.callTimeout * 2)
         }
-        var members: [(String, JSONValue)] = [
-            ("workflows", .array(list.workflows.map(ListEndpoint.summary))), ("next", .string(list.next)),
-        ]
-        if list.isIncomplete { members.append(("incomplete", .bool(true))) }
-        return .json(.ok, .object(members))
+        return try Reply(
+            API.WorkflowList(
+                workflows: list.workflows.map(API.Workflow.init(summarizing:)), next: list.next,
+                incomplete: list.isIncomplete ? true : nil))
     }
 
     /// Handles `GET /v1/queues`.
-    func queues(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    func queues(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.QueueList> {
         let parameters = try QueryParameters(request.uri.query, known: ["workflow", "limit", "after"])
         let list = try await bodies.admit(context) {
             try await cluster.listing(for: context).flowControlQueues(
                 of: parameters["workflow"], limit: parameters.number("limit", in: 1...1_000, default: 50),
                 after: parameters.cursor, timeout: limits.callTimeout * 2)
         }
-        var body: JSONValue = ["queues": .array(list.queues.map(\.json)), "next": .string(list.next)]
-        if list.isIncomplete { body.set("incomplete", true) }
-        return .json(.ok, body)
+        return try Reply(
+            API.QueueList(queues: list.queues, next: list.next, incomplete: list.isIncomplete ? true : nil))
     }
 
     /// Handles `GET /v1/queues/{workflow}/{key}`.
-    func queue(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    func queue(_ request: Request, _ context: Routes.Context) async throws -> Reply<FlowControlQueue> {
         let workflow = context.parameters.get("workflow")?.percentDecoded ?? ""
         let key = context.parameters.get("key")?.percentDecoded ?? ""
         let queue = try await bodies.admit(context) {
@@ -51,16 +49,11 @@ struct ListEndpoint: Sendable {
         guard let queue else {
             throw Problem(.notFound, code: "notFound", detail: "No workflow runs or waits under this key.")
         }
-        return .json(.ok, queue.json)
-    }
-
-    static func summary(of workflow: WorkflowSnapshot) -> JSONValue {
-        guard case .object(let members) = workflow.json else { return .null }
-        return .object(members.filter { $0.name != "result" })
+        return try Reply(queue)
     }
 
     /// Handles `GET /v1/approvals`.
-    func approvals(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    func approvals(_ request: Request, _ context: Routes.Context) async throws -> Reply<[API.ApprovalRequest]> {
         let parameters = try QueryParameters(request.uri.query, known: ["approvers", "limit", "after"])
         let asked = parameters["approvers"].map { Set([$0]) }
         let own = context.caller.groups
@@ -71,14 +64,14 @@ struct ListEndpoint: Sendable {
                 forGroups: groups, limit: limit, after: parameters.cursor,
                 timeout: limits.callTimeout * 2)
         }
-        var response = Response.json(.ok, .array(list.requests.map(\.json)))
-        if list.isIncomplete { response.headers[.incomplete] = "true" }
+        var reply = try Reply(list.requests.map(API.ApprovalRequest.init(_:)))
+        if list.isIncomplete { reply.headers[.incomplete] = "true" }
         if let next = list.next {
             let group = parameters["approvers"].map { "&approvers=\($0.percentEncoded())" } ?? ""
-            response.headers[.link] =
+            reply.headers[.link] =
                 "</v1/approvals?after=\(next.percentEncoded())&limit=\(limit)\(group)>; rel=\"next\""
         }
-        return response
+        return reply
     }
 }
 

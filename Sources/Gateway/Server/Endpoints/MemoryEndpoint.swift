@@ -10,8 +10,6 @@ struct MemoryEndpoint: Sendable {
     /// The names of the application's agents.
     let agents: Set<String>
 
-    private typealias Handler = @Sendable (MemoryCollection, Request, Routes.Context) async throws -> Response
-
     func add(to routes: inout Routes) {
         add(to: &routes, "/v1/me", name: "me", owner: "the caller's", for: .runWorkflows) { _ in .user }
         add(to: &routes, "/v1/tenant", name: "tenant", owner: "the tenant's", for: .manageWorkflows) { _ in .tenant }
@@ -28,61 +26,59 @@ struct MemoryEndpoint: Sendable {
         to routes: inout Routes, _ prefix: String, name: String, owner: String, for permission: AccessScope,
         scope: @escaping @Sendable (Routes.Context) throws -> MemoryScope
     ) {
-        func add(_ method: HTTPRequest.Method, path: String, endpoint: Endpoint, handler: @escaping Handler) {
-            var endpoint = endpoint
-            endpoint.name = "\(name).\(endpoint.name)"
-            endpoint.scope = permission
-            routes.add(method, path: RouterPath("\(prefix)/memories\(path)"), endpoint: endpoint) { request, context in
-                // The memories of a removed agent can still be listed and deleted.
-                if method == .post, case .agent(let agent) = try scope(context), !agents.contains(agent) {
-                    throw OrchestraError(
-                        .notFound, "There is no agent named \"\(agent)\".", nextStep: "Check the name.")
-                }
-                let cluster = services.calls.cluster.acting(as: context.caller, in: context.principal.tenant)
-                return try await handler(cluster.memories(of: scope(context)), request, context)
-            }
+        func endpoint(
+            _ action: String, summary: String, parameters: [Endpoint.Parameter] = [], status: HTTPResponse.Status = .ok
+        ) -> Endpoint {
+            Endpoint("\(name).\(action)", summary: summary, for: permission, parameters: parameters, status: status)
         }
+        @Sendable func memories(_ context: Routes.Context) throws -> MemoryCollection {
+            let cluster = services.calls.cluster.acting(as: context.caller, in: context.principal.tenant)
+            return try cluster.memories(of: scope(context))
+        }
+        let all = RouterPath("\(prefix)/memories")
+        let one = RouterPath("\(prefix)/memories/{id}")
         let page: [Endpoint.Parameter] = [
             .text("after", "The `next` cursor of the previous page.", pattern: #"^[0-9]{1,15}\.[0-9a-f]{1,20}$"#),
             .number("limit", "The maximum number of memories to return.", in: 1...200, default: 100),
         ]
-        add(
-            .get, path: "",
-            endpoint: Endpoint(
-                "memories", summary: "Lists \(owner) memories, newest first.", parameters: page,
-                answer: .reference("Memories")), handler: list)
-        add(
-            .post, path: "",
-            endpoint: Endpoint(
-                "remember", summary: "Adds to \(owner) memories. A text that is already stored is not added again.",
-                body: .reference("NewMemory"), answer: .reference("Memory")), handler: create)
-        add(
-            .patch, path: "/{id}",
-            endpoint: Endpoint(
-                "editMemory", summary: "Changes one of \(owner) memories.", body: .reference("MemoryEdit"),
-                answer: .reference("Memory")), handler: edit)
-        add(
-            .delete, path: "/{id}",
-            endpoint: Endpoint("forget", summary: "Deletes one of \(owner) memories.", status: .noContent)
-        ) {
-            memories, _, context in
-            try await services.bodies.admit(context) { try await memories.delete(context.pathParameter("id")) }
-            return Response(status: .noContent)
+        routes.get(all, endpoint("memories", summary: "Lists \(owner) memories, newest first.", parameters: page)) {
+            request, context in
+            try await Reply(list(in: memories(context), request: request, context: context))
         }
-        add(
-            .delete, path: "",
-            endpoint: Endpoint("forgetAll", summary: "Deletes all of \(owner) memories.", status: .noContent)
-        ) {
-            memories, request, context in
+        routes.post(
+            all,
+            endpoint(
+                "remember", summary: "Adds to \(owner) memories. A text that is already stored is not added again.")
+        ) { (body: API.AddMemoryRequest, _, context) in
+            // The memories of a removed agent can still be listed and deleted.
+            if case .agent(let agent) = try scope(context), !agents.contains(agent) {
+                throw OrchestraError(.notFound, "There is no agent named \"\(agent)\".", nextStep: "Check the name.")
+            }
+            let memory = try await memories(context).add(body.text, isInProfile: body.isInProfile ?? false)
+            return try Reply(API.Memory(memory))
+        }
+        routes.patch(one, endpoint("editMemory", summary: "Changes one of \(owner) memories.")) {
+            (body: API.EditMemoryRequest, _, context) in
+            let memory = try await memories(context).edit(
+                context.pathParameter("id"), text: body.text, isInProfile: body.isInProfile)
+            return try Reply(API.Memory(memory))
+        }
+        routes.delete(one, endpoint("forget", summary: "Deletes one of \(owner) memories.", status: .noContent)) {
+            _, context in
+            try await services.bodies.admit(context) { try await memories(context).delete(context.pathParameter("id")) }
+            return NoContent()
+        }
+        routes.delete(all, endpoint("forgetAll", summary: "Deletes all of \(owner) memories.", status: .noContent)) {
+            request, context in
             // A client that means to delete one memory with a parameter must not delete all of them.
             _ = try QueryParameters(request.uri.query, known: [])
-            try await services.bodies.admit(context) { try await memories.deleteAll() }
-            return Response(status: .noContent)
+            try await services.bodies.admit(context) { try await memories(context).deleteAll() }
+            return NoContent()
         }
     }
 
     private func list(in memories: MemoryCollection, request: Request, context: Routes.Context) async throws
-        -> Response
+        -> API.MemoryList
     {
         let parameters = try QueryParameters(request.uri.query, known: ["after", "limit"])
         let limit = try parameters.number("limit", in: 1...200, default: 100)
@@ -94,41 +90,6 @@ struct MemoryEndpoint: Sendable {
         }
         let page = try await services.bodies.admit(context) { try await memories.list(limit: limit, before: last) }
         let next = page.count == limit ? page.last.map { "\($0.createdAt.millisecondsSinceEpoch).\($0.id)" } : nil
-        return .json(.ok, ["memories": .array(page.map(\.json)), "next": .string(next)])
-    }
-
-    private func create(in memories: MemoryCollection, request: Request, context: Routes.Context) async throws
-        -> Response
-    {
-        try await services.bodies.members(["text", "isInProfile"], of: request, context: context) { body in
-            .json(
-                .ok,
-                try await memories.add(body.text("text") ?? "", isInProfile: body.boolean("isInProfile") ?? false).json)
-        }
-    }
-
-    private func edit(in memories: MemoryCollection, request: Request, context: Routes.Context) async throws
-        -> Response
-    {
-        try await services.bodies.members(["text", "isInProfile"], of: request, context: context) { body in
-            let memory = try await memories.edit(
-                context.pathParameter("id"), text: body.text("text"), isInProfile: body.boolean("isInProfile"))
-            return .json(.ok, memory.json)
-        }
-    }
-}
-
-extension Memory {
-    fileprivate var json: JSONValue {
-        let origin: JSONValue? = source.map {
-            [
-                "conversationId": .string($0.conversationID), "messageId": .string($0.messageID),
-                "agent": .string($0.agent),
-            ]
-        }
-        return [
-            "id": .string(id), "text": .string(text), "isInProfile": .bool(isInProfile), "source": origin ?? .null,
-            "createdAt": .time(createdAt), "updatedAt": .time(updatedAt),
-        ]
+        return API.MemoryList(memories: page.map(API.Memory.init(_:)), next: next)
     }
 }

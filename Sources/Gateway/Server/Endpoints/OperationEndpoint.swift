@@ -26,17 +26,16 @@ struct OperationEndpoint: Sendable {
             "/v1/batches",
             Endpoint(
                 "batch", summary: "Starts a workflow that changes all matching workflows, or counts them in a dry run.",
-                for: .manageWorkflows, body: .reference("Batch"), status: .accepted, answer: .reference("Operation")),
+                for: .manageWorkflows, status: .accepted),
             handler: startBatch)
         func deletion(_ name: String, summary: String, parameters: [Endpoint.Parameter] = []) -> Endpoint {
             Endpoint(
-                "\(name).delete", summary: summary, for: .manageWorkflows, parameters: parameters, status: .accepted,
-                answer: .reference("Operation"))
+                "\(name).delete", summary: summary, for: .manageWorkflows, parameters: parameters, status: .accepted)
         }
         routes.delete("/v1/users/{user}", deletion("user", summary: "Starts a workflow that deletes a user's data.")) {
             _, context in
             try await bodies.admit(context) {
-                try await started(cluster(context).deleteUser(context.pathParameter("user")))
+                try await Reply(operation: cluster(context).deleteUser(context.pathParameter("user")).id)
             }
         }
         let tenantName = Endpoint.Parameter.text("name", "The tenant's name.", pattern: "^[a-z0-9-]{1,40}$")
@@ -58,7 +57,7 @@ struct OperationEndpoint: Sendable {
                     nextStep: "Use a key of that tenant, or one with cluster:operate.")
             }
             let cluster = services.calls.cluster.acting(as: context.caller, in: tenant)
-            return try await bodies.admit(context) { try await started(cluster.deleteTenant(tenant.name)) }
+            return try await bodies.admit(context) { try await Reply(operation: cluster.deleteTenant(tenant.name).id) }
         }
     }
 
@@ -66,13 +65,7 @@ struct OperationEndpoint: Sendable {
         services.calls.cluster.acting(as: context.caller, in: context.principal.tenant)
     }
 
-    private func started(_ operation: WorkflowHandle<BatchOperation>) -> Response {
-        var response = Response.json(.accepted, ["workflowId": .string(operation.id)])
-        response.locate(workflow: operation.id)
-        return response
-    }
-
-    private func delete(isConversation: Bool, _ context: Routes.Context) async throws -> Response {
+    private func delete(isConversation: Bool, _ context: Routes.Context) async throws -> NoContent {
         let id = try context.workflowID(isChange: true)
         let calls = services.calls.from(context)
         let timeout = services.limits.callTimeout
@@ -84,36 +77,31 @@ struct OperationEndpoint: Sendable {
             _ = try await calls.send(DeleteWorkflow(), to: id, timeout: timeout * 2)
             accepted.forget(id)
         }
-        return Response(status: .noContent)
+        return NoContent()
     }
 
-    private func startBatch(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        let members = ["action", "filter", "dryRun", "reason", "step", "signal", "value"]
-        return try await bodies.members(members, of: request, context: context) { body in
-            let action: BatchOperation.Action =
-                switch try body.text("action") {
-                case "cancel": .cancel(reason: try body.text("reason"))
-                case "reset": .reset(toStep: try body.text("step") ?? "")
-                case "signal": .signal(name: try body.text("signal") ?? "", value: body["value"] ?? .null)
-                case "delete": .delete
-                default:
-                    throw Problem.invalid("\"action\" is missing or invalid.", "Use cancel, reset, signal or delete.")
-                }
-            // Every member is checked, because a filter that ignored one would match too many workflows.
-            let filter = try WorkflowFilter(members: body["filter"])
-            // Reject members of the wrong type, even if this action does not use them.
-            _ = try (body.text("reason"), body.text("step"), body.text("signal"))
-            context.audit?.note(["action": try body.text("action") ?? "", "filter": body["filter"]?.jsonText ?? ""])
-            guard try body.boolean("dryRun") == true else {
-                return started(try await cluster(context).startBatch(action, on: filter))
+    private func startBatch(_ body: API.BatchRequest, request: Request, context: Routes.Context) async throws
+        -> Reply<API.Batch>
+    {
+        let action: BatchOperation.Action =
+            switch body.action {
+            case .cancel: .cancel(reason: body.reason)
+            case .reset: .reset(toStep: body.step ?? "")
+            case .signal: .signal(name: body.signal ?? "", value: body.value ?? .null)
+            case .delete: .delete
             }
-            return .json(.accepted, ["matched": .integer(try await cluster(context).countWorkflows(matching: filter))])
+        let filter = try WorkflowFilter(body.filter)
+        context.audit?.note(["action": body.action.rawValue, "filter": body.filter.json.jsonText])
+        guard body.dryRun == true else {
+            let id = try await cluster(context).startBatch(action, on: filter).id
+            return try Reply(API.Batch(workflowId: id), started: id)
         }
+        return try await Reply(API.Batch(matched: cluster(context).countWorkflows(matching: filter)))
     }
 }
 
 extension WorkflowFilter {
-    /// The names of the query parameters of a list, which are also the members of a batch's filter.
+    /// The names of the query parameters of a list.
     static let parameterNames = ["workflow", "status", "owner", "since", "until", "attributes"]
 
     /// Reads a filter from query parameters.
@@ -130,14 +118,7 @@ extension WorkflowFilter {
         self.init(
             name: try parameters("workflow"), owner: try parameters("owner"), since: try time("since"),
             until: try time("until"))
-        for name in try parameters("status")?.split(separator: ",") ?? [] {
-            guard let status = WorkflowSnapshot.Status(rawValue: String(name)) else {
-                throw Problem.invalid(
-                    "\"\(name)\" is not a workflow status.",
-                    "Use one of: " + WorkflowSnapshot.Status.allCases.map(\.rawValue).joined(separator: ", ") + ".")
-            }
-            statuses.insert(status)
-        }
+        statuses = try WorkflowFilter.statuses(in: parameters("status") ?? "")
         for pair in try parameters("attributes")?.split(separator: ",") ?? [] {
             let parts = pair.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
             guard parts.count == 2 else {
@@ -149,42 +130,28 @@ extension WorkflowFilter {
         }
     }
 
-    /// Reads the filter of a batch, whose `attributes` are an object.
-    fileprivate init(members json: JSONValue?) throws(Problem) {
-        let advice = "Send an object with any of: \(WorkflowFilter.parameterNames.joined(separator: ", "))."
-        guard let members = json?.objectValue, members.keys.allSatisfy(WorkflowFilter.parameterNames.contains),
-            !members.values.contains(where: { $0 == .null || $0 == "" }),
-            members["status"]?.stringValue?.allSatisfy({ $0 == "," }) != true
-        else { throw Problem.invalid("\"filter\" is missing, or has an unknown or empty member.", advice) }
-        try self.init { name throws(Problem) in name == "attributes" ? nil : try members.text(name) }
-        guard let wanted = members["attributes"] else { return }
-        guard let values = wanted.objectValue, !values.isEmpty, values.values.allSatisfy({ $0.stringValue != nil })
-        else {
-            throw Problem.invalid("\"attributes\" is invalid.", "Send an object with one or more strings.")
+    /// Converts the filter of a batch.
+    fileprivate init(_ filter: API.BatchRequest.Filter) throws(Problem) {
+        self.init(name: filter.workflow, owner: filter.owner, since: filter.since, until: filter.until)
+        attributes = filter.attributes ?? [:]
+        guard let list = filter.status else { return }
+        statuses = try WorkflowFilter.statuses(in: list)
+        guard !statuses.isEmpty else {
+            throw Problem.invalid("The field \"filter.status\" is empty.", "Name a status, or leave the field out.")
         }
-        attributes = values.compactMapValues(\.stringValue)
     }
-}
 
-extension APISchemas {
-    /// The schemas of the endpoints for batch operations and deletion.
-    static var operations: [(String, JSONValue)] {
-        let word: JSONValue = ["type": "string", "minLength": 1]
-        let filter = object(
-            [
-                ("workflow", word), ("status", ["type": "string", "minLength": 1, "pattern": .string(statusList)]),
-                ("owner", word),
-                ("since", time), ("until", time),
-                ("attributes", ["type": "object", "minProperties": 1, "additionalProperties": text]),
-            ], required: [], isClosed: true)
-        let batch: [(String, JSONValue)] = [
-            ("action", ["enum": ["cancel", "reset", "signal", "delete"]]), ("filter", filter),
-            ("dryRun", ["type": "boolean"]),
-            ("reason", textOrNull), ("step", textOrNull), ("signal", textOrNull), ("value", [:]),
-        ]
-        return [
-            ("Batch", object(batch, required: ["action", "filter"], isClosed: true)),
-            ("Operation", object([("workflowId", text), ("matched", count)], required: [])),
-        ]
+    /// Parses a comma-separated list of statuses.
+    private static func statuses(in list: String) throws(Problem) -> Set<WorkflowSnapshot.Status> {
+        var statuses: Set<WorkflowSnapshot.Status> = []
+        for name in list.split(separator: ",") {
+            guard let status = WorkflowSnapshot.Status(rawValue: String(name)) else {
+                throw Problem.invalid(
+                    "\"\(name)\" is not a workflow status.",
+                    "Use one of: " + WorkflowSnapshot.Status.allCases.map(\.rawValue).joined(separator: ", ") + ".")
+            }
+            statuses.insert(status)
+        }
+        return statuses
     }
 }

@@ -9,8 +9,6 @@ import ServiceLifecycle
 
 /// The endpoints under `/v1/me`, and the same endpoints for a group under `/v1/groups/{group}`.
 struct SessionEndpoint: Sendable {
-    private static let maximumOverlap = 7 * 86_400
-
     let services: UserServices
     let waits: ConcurrencyLimiter
     let webhooks: WebhookPolicy
@@ -25,7 +23,7 @@ struct SessionEndpoint: Sendable {
             "/v1/me/link-codes",
             Endpoint(
                 "me.createLinkCode", summary: "Creates a one-time code that links an account, such as one on Discord.",
-                for: .runWorkflows, status: .created, answer: .reference("LinkCode")), handler: createLinkCode)
+                for: .runWorkflows, status: .created), handler: createLinkCode)
         routes.delete(
             "/v1/me/identities/{identity}",
             Endpoint("me.unlink", summary: "Removes the link of an account.", for: .runWorkflows, status: .noContent),
@@ -34,19 +32,16 @@ struct SessionEndpoint: Sendable {
             "/v1/users/{user}/revoke",
             Endpoint(
                 "revokeUser", summary: "Deletes the subscriptions and account links of a user who has left.",
-                for: .manageWorkflows, answer: .reference("Revoked")), handler: revoke)
+                for: .manageWorkflows), handler: revoke)
     }
 
     private func addShared(to routes: inout Routes, prefix: String, name: String, owner: String) {
         func endpoint(
-            _ action: String, summary: String, parameters: [Endpoint.Parameter] = [], body: String? = nil,
-            needsBody: Bool = true, status: HTTPResponse.Status = .ok, answer: String? = nil
+            _ action: String, summary: String, parameters: [Endpoint.Parameter] = [], status: HTTPResponse.Status = .ok
         ) -> Endpoint {
             Endpoint(
                 "\(name).\(action)", summary: summary, for: .runWorkflows, or: [.readWorkflows, .manageWorkflows],
-                parameters: parameters,
-                body: body.map(JSONValue.reference), needsBody: needsBody, status: status,
-                answer: answer.map(JSONValue.reference))
+                parameters: parameters, status: status)
         }
         func path(_ rest: String) -> RouterPath { RouterPath(prefix + rest) }
         let page: [Endpoint.Parameter] = [
@@ -54,64 +49,54 @@ struct SessionEndpoint: Sendable {
             .number("limit", "The maximum number of notifications to read.", in: 1...1_000, default: 100),
         ]
         let wait = Endpoint.Parameter.wait(for: "a notification")
-        routes.get(path(""), endpoint("show", summary: "Returns \(owner) session.", answer: "Session"), handler: show)
+        routes.get(path(""), endpoint("show", summary: "Returns \(owner) session."), handler: show)
         routes.get(
             path("/notifications"),
             endpoint(
-                "notifications", summary: "Lists \(owner) notifications, oldest first.", parameters: page + [wait],
-                answer: "Inbox"),
+                "notifications", summary: "Lists \(owner) notifications, oldest first.", parameters: page + [wait]),
             handler: notifications)
         routes.post(
             path("/notifications/read"),
             endpoint(
-                "markRead", summary: "Marks \(owner) notifications as read.", body: "MarkRead", needsBody: false,
-                answer: "Unread"), handler: markRead)
+                "markRead", summary: "Marks \(owner) notifications as read."), handler: markRead)
         routes.get(
             path("/subscriptions"),
-            endpoint("subscriptions", summary: "Lists \(owner) subscriptions.", answer: "Subscriptions"),
+            endpoint("subscriptions", summary: "Lists \(owner) subscriptions."),
             handler: subscriptions)
         routes.post(
             path("/subscriptions"),
             endpoint(
                 "subscribe", summary: "Subscribes to topics. Only this response has the secret of a webhook.",
-                parameters: [.idempotencyKey],
-                body: "Subscribe", status: .created, answer: "Subscription"), handler: subscribe)
+                parameters: [.idempotencyKey], status: .created), handler: subscribe)
         routes.delete(
             path("/subscriptions/{id}"),
             endpoint("unsubscribe", summary: "Deletes a subscription.", status: .noContent),
             handler: unsubscribe)
         routes.post(
             path("/subscriptions/{id}/renew"),
-            endpoint(
-                "renew", summary: "Enables a subscription under the caller's current credential.",
-                answer: "Subscription"),
+            endpoint("renew", summary: "Enables a subscription under the caller's current credential."),
             handler: renew)
         routes.post(
             path("/subscriptions/{id}/rotate-secret"),
-            endpoint(
-                "rotateSecret", summary: "Gives a webhook a new secret.", parameters: [.idempotencyKey],
-                body: "RotateSecret",
-                needsBody: false, answer: "Subscription"), handler: rotateSecret)
+            endpoint("rotateSecret", summary: "Gives a webhook a new secret.", parameters: [.idempotencyKey]),
+            handler: rotateSecret)
         routes.get(
             path("/subscriptions/{id}/deliveries"),
-            endpoint(
-                "deliveries", summary: "Lists a webhook's deliveries, oldest first.", parameters: page,
-                answer: "Deliveries"),
+            endpoint("deliveries", summary: "Lists a webhook's deliveries, oldest first.", parameters: page),
             handler: deliveries)
         routes.post(
             path("/subscriptions/{id}/deliveries/{sequence}/replay"),
-            endpoint(
-                "replay", summary: "Sends a notification to a webhook again.", status: .accepted, answer: "Replayed"),
+            endpoint("replay", summary: "Sends a notification to a webhook again.", status: .accepted),
             handler: replay)
     }
 
     // MARK: The session and its inbox
 
-    private func show(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        try await bodies.admit(context) { .json(.ok, try await session(context).json()) }
+    private func show(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.Session> {
+        try await bodies.admit(context) { try await Reply(session(context).describe()) }
     }
 
-    private func notifications(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    private func notifications(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.Inbox> {
         let parameters = try QueryParameters(request.uri.query, known: ["after", "limit", "wait"])
         let session = try session(context)
         let (after, limit) = try SessionEndpoint.range(parameters)
@@ -126,107 +111,100 @@ struct SessionEndpoint: Sendable {
         } else {
             page = try await bodies.admit(context) { try await session.notifications(after: after, limit: limit) }
         }
-        return SessionEndpoint.response("notifications", items: page.entries.map(\.json), page: page)
+        return try Reply(
+            API.Inbox(
+                notifications: page.entries.map { API.Notification($0) }, cursor: page.cursor, hasMore: page.hasMore,
+                missed: page.missedCount))
     }
 
-    private func markRead(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        try await bodies.members(["sequences", "through"], of: request, context: context) { body in
-            .json(.ok, ["unread": .integer(try await session(context).markRead(body))])
-        }
+    private func markRead(_ body: API.MarkReadRequest, request: Request, context: Routes.Context) async throws
+        -> Reply<API.UnreadCount>
+    {
+        try await Reply(session(context).markRead(body))
     }
 
-    private func createLinkCode(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        try await bodies.members([], of: request, context: context) { _ in
-            let (code, end) = try await session(context).makeLinkCode(scopes: context.principal.scopes.map(\.rawValue))
-            return .json(.created, ["code": .string(code), "expiresAt": .time(end)])
-        }
+    private func createLinkCode(
+        _ body: API.Empty, request: Request, context: Routes.Context
+    ) async throws -> Reply<API.LinkCode> {
+        let (code, end) = try await session(context).makeLinkCode(scopes: context.principal.scopes.map(\.rawValue))
+        return try Reply(API.LinkCode(code: code, expiresAt: end))
     }
 
-    private func unlink(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    private func unlink(_ request: Request, _ context: Routes.Context) async throws -> NoContent {
         try await bodies.admit(context) { try await session(context).unlink(context.decoded("identity")) }
-        return Response(status: .noContent)
+        return NoContent()
     }
 
-    private func revoke(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        try await bodies.members([], of: request, context: context) { _ in
-            let counts = try await cluster.revokeGrants(of: context.decoded("user"), in: context.principal.tenant)
-            return .json(
-                .ok, ["subscriptions": .integer(counts.subscriptions), "identities": .integer(counts.identities)])
-        }
+    private func revoke(
+        _ body: API.Empty, request: Request, context: Routes.Context
+    ) async throws -> Reply<API.Revocation> {
+        let counts = try await cluster.revokeGrants(of: context.decoded("user"), in: context.principal.tenant)
+        return try Reply(API.Revocation(subscriptions: counts.subscriptions, identities: counts.identities))
     }
 
     // MARK: Subscriptions
 
-    private func subscriptions(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        let json = try await bodies.admit(context) { try await session(context).json() }
-        return .json(.ok, ["subscriptions": json["subscriptions"] ?? []])
+    private func subscriptions(
+        _ request: Request, _ context: Routes.Context
+    ) async throws -> Reply<API.SubscriptionList> {
+        let described = try await bodies.admit(context) { try await session(context).describe() }
+        return try Reply(API.SubscriptionList(subscriptions: described.subscriptions))
     }
 
-    private func subscribe(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    private func subscribe(_ body: API.SubscribeRequest, request: Request, context: Routes.Context) async throws
+        -> Reply<API.Subscription>
+    {
         let key = try request.idempotencyKey() ?? Hexadecimal.random(byteCount: 16)
         let id = "sub_" + WorkflowIdentity.id(forKey: key, of: context.caller).prefix(24)
-        return try await bodies.members(["topics", "url"], of: request, context: context) { body in
-            guard let values = body["topics"]?.arrayValue, case let topics = values.compactMap(\.stringValue),
-                topics.count == values.count
-            else {
-                throw Problem.invalid("\"topics\" is not a list of strings.", #"Send {"topics": ["approval.*"]}."#)
-            }
-            let url = try body.text("url")
-            if let url { try webhooks.check(url) }
-            context.audit?.note(["subscription": id])
-            try await checkQuota(context)
-            let subscription = try await session(context).subscribe(to: topics, url: url, id: id, replaces: false)
-            return .json(.created, subscription.jsonWithSecret)
-        }
+        if let url = body.url { try webhooks.check(url) }
+        context.audit?.note(["subscription": id])
+        try await checkQuota(context)
+        let subscription = try await session(context).subscribe(to: body.topics, url: body.url, id: id, replaces: false)
+        return try Reply(API.Subscription(revealingSecretOf: subscription))
     }
 
-    private func unsubscribe(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    private func unsubscribe(_ request: Request, _ context: Routes.Context) async throws -> NoContent {
         try await bodies.admit(context) { try await session(context).unsubscribe(id: context.decoded("id")) }
-        return Response(status: .noContent)
+        return NoContent()
     }
 
-    private func renew(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        try await bodies.members([], of: request, context: context) { _ in
-            .json(.ok, try await session(context).renew(subscription: context.decoded("id")).json)
-        }
+    private func renew(
+        _ body: API.Empty, request: Request, context: Routes.Context
+    ) async throws -> Reply<API.Subscription> {
+        try await Reply(API.Subscription(session(context).renew(subscription: context.decoded("id"))))
     }
 
-    private func rotateSecret(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    private func rotateSecret(_ body: API.RotateSecretRequest, request: Request, context: Routes.Context)
+        async throws -> Reply<API.Subscription>
+    {
         let id = try context.decoded("id")
         let key = try request.idempotencyKey().map { WorkflowIdentity.id(forKey: "\(id) \($0)", of: context.caller) }
-        return try await bodies.members(["overlapSeconds"], of: request, context: context) { body in
-            guard let seconds = (body["overlapSeconds"] ?? 86_400).integerValue,
-                (0...SessionEndpoint.maximumOverlap).contains(seconds)
-            else {
-                throw Problem.invalid(
-                    "\"overlapSeconds\" is not a number from 0 to \(SessionEndpoint.maximumOverlap).",
-                    "Leave it out to keep the old secret for a day.")
-            }
-            let rotated = try await session(context).rotateSecret(of: id, overlap: .seconds(seconds), requestID: key)
-            return .json(.ok, rotated.jsonWithSecret)
-        }
+        let overlap = body.overlapSeconds.map { Duration.seconds($0) } ?? .days(1)
+        let rotated = try await session(context).rotateSecret(of: id, overlap: overlap, requestID: key)
+        return try Reply(API.Subscription(revealingSecretOf: rotated))
     }
 
-    private func deliveries(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    private func deliveries(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.DeliveryList> {
         let (after, limit) = try SessionEndpoint.range(QueryParameters(request.uri.query, known: ["after", "limit"]))
         let (deliveries, page) = try await bodies.admit(context) {
             // Each delivery costs a query, so a page has at most 100.
             try await session(context).deliveries(of: context.decoded("id"), after: after, limit: min(limit, 100))
         }
-        return SessionEndpoint.response("deliveries", items: deliveries, page: page)
+        return try Reply(
+            API.DeliveryList(
+                deliveries: deliveries, cursor: page.cursor, hasMore: page.hasMore, missed: page.missedCount))
     }
 
-    private func replay(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    private func replay(
+        _ body: API.Empty, request: Request, context: Routes.Context
+    ) async throws -> Reply<API.ReplayedDelivery> {
         guard let sequence = Int(try context.decoded("sequence")) else {
             throw Problem(
                 .notFound, code: "notFound", detail: "The delivery was not found.",
                 nextStep: "Identify the delivery by its \"sequence\" number.")
         }
-        return try await bodies.members([], of: request, context: context) { _ in
-            try await checkQuota(context)
-            return .json(
-                .accepted, ["id": .string(try await session(context).replay(sequence, to: context.decoded("id")))])
-        }
+        try await checkQuota(context)
+        return try await Reply(API.ReplayedDelivery(id: session(context).replay(sequence, to: context.decoded("id"))))
     }
 
     // MARK: Helpers
@@ -248,36 +226,18 @@ struct SessionEndpoint: Sendable {
             try parameters.number("limit", in: 1...1_000, default: 100)
         )
     }
-
-    private static func response(_ name: String, items: [JSONValue], page: UserSession.InboxPage) -> Response {
-        var json: JSONValue = [
-            "cursor": .integer(page.cursor), "hasMore": .bool(page.hasMore), "missed": .integer(page.missedCount),
-        ]
-        json.set(name, .array(items))
-        return .json(.ok, json)
-    }
 }
 
 extension UserSession {
-    /// Marks the notifications that a request names in `sequences` and `through`, and returns the unread count.
-    func markRead(_ body: [String: JSONValue]) async throws -> Int {
-        guard let values = (body["sequences"] ?? []).arrayValue, case let sequences = values.compactMap(\.integerValue),
-            sequences.count == values.count, sequences.count <= 1_000, let last = (body["through"] ?? 0).integerValue,
-            (sequences + [last]).allSatisfy((0...(1 << 50)).contains)
-        else {
+    /// Marks the notifications that a request names.
+    func markRead(_ request: API.MarkReadRequest) async throws -> API.UnreadCount {
+        let sequences = request.sequences ?? []
+        guard sequences.allSatisfy(API.MarkReadRequest.sequenceRange.contains) else {
             throw Problem.invalid(
-                "\"sequences\" or \"through\" is invalid.",
-                #"Send {"sequences": [3, 5]} with up to 1,000 numbers, or {"through": 5}."#)
+                "The field \"sequences\" has a number that is out of range.",
+                "Use the sequence numbers of notifications.")
         }
-        return try await markRead(sequences, through: last)
-    }
-}
-
-extension Subscription {
-    fileprivate var jsonWithSecret: JSONValue {
-        var json = json
-        json.set("secret", webhook.map { .string($0.secret) })
-        return json
+        return API.UnreadCount(unread: try await markRead(sequences, through: request.through ?? 0))
     }
 }
 

@@ -13,37 +13,30 @@ struct StatusEndpoint: Sendable {
     let bodies: RequestBodies
     let waits: ConcurrencyLimiter
 
-    func show(_ request: Request, _ context: Routes.Context) async throws -> Response {
+    func show(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.Workflow> {
         let workflowID = try context.workflowID(isChange: false)
         let wait = try WaitParameter.read(query: request.uri.query, maximum: limits.maximumWait)
         let endpoint = from(context)
         let document = try await endpoint.status(of: workflowID, wait: wait, for: context.holder)
         // Most documents refer to no blob, and are forwarded without being parsed.
-        guard !BlobID.all(in: document).isEmpty, let json = try? JSONValue(parsing: document),
-            let output = json["result"]?["output"], let reference = BlobReference(output.text)
-        else { return .json(.ok, text: document) }
-        return try await endpoint.response(json, withOutputFrom: reference, workflowID: workflowID, context: context)
-    }
-
-    /// Returns a workflow's document with an output that is in the blob store.
-    private func response(
-        _ document: JSONValue, withOutputFrom reference: BlobReference, workflowID: String, context: Routes.Context
-    ) async throws -> Response {
-        let blobs = calls.cluster.blobs(of: workflowID)
+        guard !BlobID.all(in: document).isEmpty,
+            let workflow = try? JSONValue(parsing: document).decoded(as: API.Workflow.self),
+            let output = workflow.result?.output, let reference = BlobReference(output.text)
+        else { return Reply(encoded: .json(.ok, text: document)) }
+        let blobs = endpoint.calls.cluster.blobs(of: workflowID)
         let size = try await blobs.info(of: reference.id).size
-        return try await bodies.largeResponse(size: size, contentType: "application/json", context) {
+        let response = try await bodies.largeResponse(size: size, contentType: "application/json", context) {
             let text = String(decoding: try await blobs.read(reference.id), as: UTF8.self)
-            var document = document
-            var result = document["result"] ?? [:]
+            var resolved = workflow
             // `.number` is encoded verbatim, so it can embed any stored JSON without parsing it.
-            result.set("output", result["output"]?.stringValue == nil ? .number(text) : .string(text))
-            document.set("result", result)
-            return document.jsonBytes
+            resolved.result?.output = output.stringValue == nil ? .number(text) : .string(text)
+            return resolved.json.jsonBytes
         }
+        return Reply(encoded: response)
     }
 
-    func cancel(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        try await from(context).cancel(context.workflowID(isChange: true), by: context.principal)
+    func cancel(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.Workflow> {
+        try await Reply(from(context).cancel(context.workflowID(isChange: true), by: context.principal))
     }
 
     private func from(_ context: Routes.Context) -> StatusEndpoint {
@@ -71,8 +64,7 @@ struct StatusEndpoint: Sendable {
             // The owner processes the start event before it responds, so `notFound` is reliable.
             if error.code == .notFound { throw Problem(unknown(workflowID)) }
             guard position == nil else {
-                return JSONValue.object([("workflowId", .string(workflowID)), ("status", .string("accepted"))])
-                    .jsonBytes
+                return API.Workflow(id: workflowID, status: .accepted).json.jsonBytes
             }
             throw Problem(ownerUnavailable(error))
         }
@@ -105,16 +97,16 @@ struct StatusEndpoint: Sendable {
     }
 
     /// Cancels a running workflow. A finished workflow is not changed, so the request is idempotent.
-    private func cancel(_ workflowID: String, by principal: Principal) async throws -> Response {
+    private func cancel(_ workflowID: String, by principal: Principal) async throws -> API.Workflow {
         do throws(OrchestraError) {
             // The query makes the owner process a start event that was accepted only a moment ago.
             let status = try await calls.status(
                 of: workflowID, timeout: limits.callTimeout, after: accepted.position(of: workflowID), isForChange: true
             )
-            if status.isFinished { return .json(.ok, principal.shown(status)) }
+            if status.isFinished { return principal.shown(status) }
             let snapshot = try await calls.cancel(
                 workflowID, by: principal.caller.user, timeout: limits.callTimeout * 2)
-            return .json(.ok, try await calls.answer(for: principal, snapshot, timeout: limits.callTimeout))
+            return try await calls.answer(for: principal, snapshot, timeout: limits.callTimeout)
         } catch {
             if error.code == .notFound { throw Problem(unknown(workflowID)) }
             throw Problem(error.code == .deadlineExceeded ? ownerUnavailable(error) : error)

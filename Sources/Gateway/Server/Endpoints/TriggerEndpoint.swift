@@ -1,7 +1,6 @@
 import HTTPTypes
 import Hummingbird
 import Logging
-import NIOCore
 import OrchestraCore
 import OrchestraRecords
 import OrchestraTransport
@@ -25,24 +24,18 @@ struct TriggerEndpoint: Sendable {
     let ids: WorkflowIDSource
     let accepted: RecentlyAccepted
     let traces: TraceSource
-    let bodies: RequestBodies
     let now: @Sendable () -> Timestamp
 
     /// The maximum length of a workflow id, in bytes. It leaves space for the number that is appended to form the id of
     /// a child workflow or a scheduled run.
     static let maximumIDLength = GrainID.maximumKeyLength - 12
 
-    func respond(to request: Request, _ context: Routes.Context) async throws -> Response {
-        try request.requireJSONContentType()
+    func start(
+        _ trigger: API.StartRequest, request: Request, context: Routes.Context
+    ) async throws -> Reply<API.AcceptedWorkflow> {
         let key = try request.idempotencyKey()
-        return try await bodies.read(request, context: context, mayBeLarge: true) {
-            try await start(read($0), key: key, request: request, context: context)
-        }
-    }
-
-    private func start(
-        _ trigger: TriggerRequest, key: String?, request: Request, context: Routes.Context
-    ) async throws -> Response {
+        let input = Payload(trigger.input)
+        try admission.check(trigger.workflow, input)
         try requireAvailableSink()
         let now = now()
         var random = SystemRandomNumberGenerator()
@@ -61,54 +54,30 @@ struct TriggerEndpoint: Sendable {
         }
         var event = WorkflowStartEvent(
             workflowId: grain.key,
-            workflow: trigger.workflow, input: trigger.input.text,
-            inputDigest: trigger.input.digest(of: trigger.workflow, at: trigger.startAt),
+            workflow: trigger.workflow, input: input.text,
+            inputDigest: input.digest(of: trigger.workflow, at: trigger.startAt),
             acceptedAt: now, gateway: nodeID, traceParent: span.header,
-            inputIsJSON: trigger.input.isJSON, startAt: trigger.startAt, caller: context.caller.inherited.recorded)
+            inputIsJSON: input.isJSON, startAt: trigger.startAt, caller: context.caller.inherited.recorded)
         let isChosen = key != nil || trigger.id != nil
         let earlier = !isChosen ? Earlier.none : try await earlier(event, context.caller)
-        if earlier == .sameBody { return accept(event.workflowId, isReplay: true) }
+        if earlier == .sameBody { return try accept(event.workflowId, isReplay: true) }
         if trigger.id != nil { try await admission.checkChosenID(grain.key, calls, by: context.caller) }
         try await admission.checkQuota(
             grain.key, size: event.input.utf8.count, isSchedule: event.workflow == Schedule.name, calls.from(context))
-        event.input = try await calls.offload(input: trigger.input, of: trigger.workflow, id: grain.key).text
+        event.input = try await calls.offload(input: input, of: trigger.workflow, id: grain.key).text
         let position = try await append(event)
         if isChosen, earlier != .ownerUnreachable {
             try await verifyStartWasApplied(event, at: position, caller: context.caller)
         }
         accepted.remember(event.workflowId, at: position)
         traces.record(event, span, parentID: parent?.spanID, until: self.now())
-        return accept(event.workflowId, isReplay: false)
+        return try accept(event.workflowId, isReplay: false)
     }
 
-    private func accept(_ workflowID: String, isReplay: Bool) -> Response {
-        var response = Response.json(
-            .accepted, .object([("workflowId", .string(workflowID)), ("status", .string("accepted"))]))
-        response.locate(workflow: workflowID)
-        if isReplay { response.headers[.idempotencyReplayed] = "true" }
-        return response
-    }
-
-    // MARK: Reading the request
-
-    private func read(_ body: ByteBuffer) throws(Problem) -> TriggerRequest {
-        let trigger: TriggerRequest
-        do throws(JSONParseError) {
-            trigger = try TriggerRequest(json: body.readableBytesView)
-        } catch {
-            var problem = Problem(
-                .badRequest, code: "invalidArgument", detail: error.description,
-                nextStep:
-                    "Send {\"workflow\": \"\(admission.workflows.first?.name ?? "name")\", \"input\": \"the text\"}.")
-            if let place = error.place {
-                problem.members = [
-                    ("line", .integer(place.line)), ("column", .integer(place.column)), ("byte", .integer(place.byte)),
-                ]
-            }
-            throw problem
-        }
-        try admission.check(trigger.workflow, trigger.input)
-        return trigger
+    private func accept(_ workflowID: String, isReplay: Bool) throws -> Reply<API.AcceptedWorkflow> {
+        var reply = try Reply(API.AcceptedWorkflow(workflowId: workflowID), started: workflowID)
+        if isReplay { reply.headers[.idempotencyReplayed] = "true" }
+        return reply
     }
 
     // MARK: Writing and idempotency keys
@@ -134,7 +103,7 @@ struct TriggerEndpoint: Sendable {
             return try await sink.append(event)
         } catch {
             var problem = Problem(error)
-            if error.code == .outcomeUnknown { problem.members = [("workflowId", .string(event.workflowId))] }
+            if error.code == .outcomeUnknown { problem.workflowID = event.workflowId }
             throw problem
         }
     }

@@ -36,7 +36,7 @@ struct WorkflowAdmission: Sendable {
             var problem = Problem(
                 .unprocessableContent, code: "notFound", detail: "No workflow is named \"\(name.prefix(100))\".",
                 nextStep: "Use one of: \(names.joined(separator: ", ")).")
-            problem.members = [("workflows", .array(names.map(JSONValue.string)))]
+            problem.availableWorkflows = names
             throw problem
         }
         do throws(OrchestraError) {

@@ -90,12 +90,12 @@ struct WorkflowCalls: Sendable {
     ///
     /// Replies to commands omit the output, so this method fetches it if the principal may read it.
     func answer(for principal: Principal, _ reply: WorkflowSnapshot, timeout timeLeft: Duration)
-        async throws(OrchestraError) -> JSONValue
+        async throws(OrchestraError) -> API.Workflow
     {
         guard reply.status == .completed, principal.scopes.contains(.readWorkflows) else {
             return principal.shown(reply)
         }
-        return try await status(of: reply.workflowID, timeout: timeLeft).json
+        return API.Workflow(try await status(of: reply.workflowID, timeout: timeLeft))
     }
 
     func send<C: GrainCommand>(

@@ -50,7 +50,9 @@ public struct GatewayRoute: Sendable {
         _ method: Method, _ path: String, summary: String, scope: AccessScope,
         handler: @escaping @Sendable (GatewayRequest) async throws -> GatewayResponse
     ) {
-        let endpoint = Endpoint("", summary: summary, for: scope, answer: [:], contentType: "*/*")
+        var endpoint = Endpoint("", summary: summary, for: scope)
+        endpoint.responseContents = [.binary]
+        if method != .get, method != .delete { endpoint.requestBody = .binary }
         self.init(method, path: path, endpoint: endpoint) { request, context, gateway in
             let bodies = gateway.services.bodies
             return try await bodies.receive(request, context: context, upTo: bodies.limits.maximumInputSize) { body in
@@ -73,8 +75,7 @@ public struct GatewayRoute: Sendable {
         handler: @escaping @Sendable (GatewayRequest) async throws -> Output
     ) -> GatewayRoute {
         var route = GatewayRoute(.get, path, summary: summary, scope: scope) { try .json(await handler($0)) }
-        route.endpoint.answer = JSONSchema.schema(of: Output.self)
-        route.endpoint.contentType = "application/json"
+        route.endpoint.responseContents = [.json(Output.self)]
         return route
     }
 
@@ -94,9 +95,9 @@ public struct GatewayRoute: Sendable {
             try request.head.requireJSONContentType()
             return try .json(await handler(MessageCoding.decode(Input.self, from: request.body[...]), request))
         }
-        route.endpoint.answer = JSONSchema.schema(of: Output.self)
-        route.endpoint.contentType = "application/json"
-        route.endpoint.body = JSONSchema.schema(of: Input.self)
+        route.endpoint.responseContents = [.json(Output.self)]
+        route.endpoint.requestBody = .json(Input.self)
+        route.endpoint.needsBody = true
         return route
     }
 
@@ -189,14 +190,14 @@ public struct GatewayResponse: Sendable {
         self.body = body
     }
 
-    /// Returns a response with a JSON body.
+    /// Returns a response with a JSON body, in which a `Timestamp` is an RFC 3339 string.
     ///
     /// - Parameters:
     ///   - value: The body.
     ///   - status: The HTTP status code. The default is 200.
-    /// - Throws: `OrchestraError` with `invalidArgument` if JSON cannot represent the value.
+    /// - Throws: `OrchestraError` with `invalidArgument` if the value cannot be encoded.
     public static func json(_ value: some Encodable, status: Int = 200) throws(OrchestraError) -> GatewayResponse {
-        GatewayResponse(status: status, contentType: "application/json", body: Array(try MessageCoding.encode(value)))
+        GatewayResponse(status: status, contentType: "application/json", body: try JSONValue(encoding: value).jsonBytes)
     }
 
     var response: Response {

@@ -133,7 +133,9 @@ extension GatewayRoute {
         _ path: String, summary: String, verifiedBy verifier: WebhookVerifier,
         handler: @escaping @Sendable (IncomingWebhook) async throws -> GatewayResponse
     ) -> GatewayRoute {
-        let endpoint = Endpoint("", summary: summary, body: [:], answer: [:], contentType: "*/*")
+        var endpoint = Endpoint("", summary: summary)
+        endpoint.requestBody = .json(API.UserData.self)
+        endpoint.responseContents = [.binary]
         return GatewayRoute(.post, path: path, endpoint: endpoint) { request, context, gateway in
             let bodies = gateway.services.bodies
             try gateway.services.access.checkRate(of: context.peer)

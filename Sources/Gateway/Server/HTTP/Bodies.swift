@@ -16,6 +16,9 @@ struct RequestBodies: Sendable {
     /// The maximum number of values in a large JSON body. A parsed value takes many times the memory of its text.
     private static let maximumValues = 1_000_000
 
+    /// The size in bytes above which a body is decoded on another thread, so that it does not delay other connections.
+    private static let maximumSizeOnEventLoop = 64 << 10
+
     let limits: GatewayLimits
     /// Limits the total size of the bodies of all requests in progress.
     let byteLimiter: ConcurrencyLimiter
@@ -156,50 +159,72 @@ struct RequestBodies: Sendable {
 
     /// Reads a body as JSON. `use` receives `nil` for an empty body.
     ///
-    /// - Throws: The errors of ``read(_:context:mayBeLarge:use:)``, ``Problem`` 415 for another content type, and 400
-    ///   for invalid JSON.
+    /// - Throws: The errors of ``decode(_:context:mayBeLarge:use:)``.
     func json<Result>(
-        _ request: Request, context: Routes.Context, mayBeLarge: Bool = false,
-        use: (JSONValue?) async throws -> Result
+        _ request: Request, context: Routes.Context, use: (JSONValue?) async throws -> Result
     ) async throws -> Result {
-        try await read(request, context: context, mayBeLarge: mayBeLarge) { body in
-            guard body.readableBytes > 0 else { return try await use(nil) }
-            try request.requireJSONContentType()
-            let value: JSONValue
-            do throws(JSONParseError) {
-                value = try JSONValue(parsing: body.readableBytesView)
-            } catch {
-                throw Problem(
-                    .badRequest, code: "invalidArgument", detail: error.description, nextStep: "Send JSON in UTF-8.")
-            }
-            return try await use(value)
+        try await decode(request, context: context, mayBeLarge: false) { (body: API.UserData) in
+            try await use(body.value)
         }
     }
 
-    /// Reads a body that is a JSON object or empty.
+    /// Reads a JSON body as a value of its type.
     ///
-    /// - Parameter known: The names of the allowed members.
-    /// - Throws: The errors of ``json(_:context:mayBeLarge:use:)``, and ``Problem`` 400 for another kind of value or
-    ///   an unknown member.
-    func members<Result>(
-        _ known: [String], of request: Request, context: Routes.Context, mayBeLarge: Bool = false,
-        use: ([String: JSONValue]) async throws -> Result
+    /// - Throws: The errors of ``read(_:context:mayBeLarge:use:)``, ``Problem`` 415 for another content type, and 400
+    ///   for invalid JSON or a field that is missing, unknown or invalid.
+    func decode<Body: APIRequest, Result>(
+        _ request: Request, context: Routes.Context, mayBeLarge: Bool, use: (Body) async throws -> Result
     ) async throws -> Result {
-        try await json(request, context: context, mayBeLarge: mayBeLarge) { json in
-            let body = json ?? .object([])
-            let advice = known.isEmpty ? "Send no body." : "Send an object with \(known.joined(separator: ", "))."
-            guard let members = body.objectValue else {
-                throw Problem(
-                    .badRequest, code: "invalidArgument", detail: "The body is \(body.kind), not an object.",
-                    nextStep: advice)
+        try await read(request, context: context, mayBeLarge: mayBeLarge) { body in
+            if body.readableBytes > 0 { try request.requireJSONContentType() }
+            guard body.readableBytes > RequestBodies.maximumSizeOnEventLoop else {
+                return try await use(RequestBodies.decode(Body.self, from: body.readableBytesView))
             }
-            if let unknown = members.keys.sorted().first(where: { !known.contains($0) }) {
-                throw Problem(
-                    .badRequest, code: "invalidArgument", detail: "The member \"\(unknown.prefix(100))\" is unknown.",
-                    nextStep: advice)
-            }
-            return try await use(members)
+            return try await use(RequestBodies.decodeConcurrently(Body.self, from: body))
         }
+    }
+
+    @concurrent private static func decodeConcurrently<Body: APIRequest>(
+        _: Body.Type, from body: ByteBuffer
+    ) async throws(Problem) -> Body {
+        try decode(Body.self, from: body.readableBytesView)
+    }
+
+    /// Decodes a body of UTF-8 JSON, which may be empty.
+    ///
+    /// - Throws: ``Problem`` 400 with the position of the error, if it has one.
+    static func decode<Body: APIRequest>(_: Body.Type, from text: some Collection<UInt8>) throws(Problem) -> Body {
+        let json = try parse(text)
+        do {
+            return try Body(body: json)
+        } catch {
+            var problem = Problem(error)
+            problem.place = place(ofField: String(error.path.prefix { $0 != "." && $0 != "[" }), in: text)
+            throw problem
+        }
+    }
+
+    private static func parse(_ text: some Collection<UInt8>) throws(Problem) -> JSONValue? {
+        guard !text.isEmpty else { return .none }
+        do {
+            return .some(try JSONValue(parsing: text))
+        } catch {
+            var problem = Problem.invalid(error.description, "Send JSON in UTF-8.")
+            problem.place = error.place
+            throw problem
+        }
+    }
+
+    /// Returns the position of a field of the outermost object, or `nil` if there is no such field.
+    private static func place(ofField field: String, in text: some Collection<UInt8>) -> JSONParseError.Place? {
+        var place: JSONParseError.Place?
+        var parser = JSONParser(Array(text))
+        // The text is valid JSON, so this fails only if it is not an object.
+        try? parser.forEachMember { (name, parser) throws(JSONParseError) in
+            if name == field { place = parser.problem("").place }
+            _ = try parser.value()
+        }
+        return place
     }
 
     /// Returns a lower bound for the size of a JSON text, and its approximate number of values. The size ignores white
@@ -255,21 +280,6 @@ extension GatewayLimits {
                 detail: "The input has \(size) bytes of UTF-8, but the limit is \(limit) bytes.",
                 nextStep: "Send a smaller input.")
         }
-    }
-}
-
-extension [String: JSONValue] {
-    /// Returns a string member, or `nil` if the member is missing or null.
-    ///
-    /// - Throws: ``Problem`` 400 if the member is not a string.
-    func text(_ name: String) throws(Problem) -> String? {
-        guard let value = self[name], value != .null else { return nil }
-        guard let text = value.stringValue else {
-            throw Problem(
-                .badRequest, code: "invalidArgument", detail: "\"\(name)\" is \(value.kind), not a string.",
-                nextStep: "Put the value in quotes.")
-        }
-        return text
     }
 }
 

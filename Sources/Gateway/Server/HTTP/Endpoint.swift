@@ -47,6 +47,15 @@ struct Endpoint: Sendable {
             schema: ["type": "string", "pattern": "^[!-~]{1,128}$"], isHeader: true)
     }
 
+    /// A kind of body.
+    enum Content: Sendable {
+        case json(any (Decodable & Sendable).Type)
+        /// Server-Sent Events with data of these types.
+        case events([any APIEvent.Type])
+        /// Bytes of any media type.
+        case binary
+    }
+
     /// The name in metrics, and the `operationId` in the OpenAPI document.
     var name: String
     /// The summary in the OpenAPI document, or `nil` to leave the endpoint out of the document.
@@ -56,30 +65,30 @@ struct Endpoint: Sendable {
     /// Other scopes that also admit a caller. The workflow then checks what that caller may do with it.
     var alternativeScopes: [AccessScope]
     var parameters: [Parameter] = []
-    /// The schema of the request's body.
-    var body: JSONValue?
-    var needsBody = true
+    /// Whether the body may be as large as a blob, because the handler moves large input to the blob store.
+    var acceptsLargeBody: Bool
     /// The status of a successful response.
     var status: HTTPResponse.Status
-    /// The schema of a successful response.
-    var answer: JSONValue?
-    var contentType: String
+
+    // `Routes` derives the following properties from the type of the handler. Blob uploads and extension routes set
+    // them directly.
+
+    var requestBody: Content?
+    /// Whether a request without a body is rejected.
+    var needsBody = false
+    /// The kinds of body that a successful response can have.
+    var responseContents: [Content] = []
 
     init(
         _ name: String, summary: String? = nil, for scope: AccessScope? = nil, or alternatives: [AccessScope] = [],
-        parameters: [Parameter] = [],
-        body: JSONValue? = nil, needsBody: Bool = true, status: HTTPResponse.Status = .ok, answer: JSONValue? = nil,
-        contentType: String = "application/json"
+        parameters: [Parameter] = [], acceptsLargeBody: Bool = false, status: HTTPResponse.Status = .ok
     ) {
         self.name = name
         self.summary = summary
         self.scope = scope
         self.parameters = parameters
         alternativeScopes = alternatives
-        self.body = body
-        self.needsBody = needsBody
+        self.acceptsLargeBody = acceptsLargeBody
         self.status = status
-        self.answer = answer
-        self.contentType = contentType
     }
 }

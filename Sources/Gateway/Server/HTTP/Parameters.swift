@@ -143,16 +143,3 @@ extension Routes.Context {
         return value
     }
 }
-
-extension [String: JSONValue] {
-    /// Returns a Boolean member, or `nil` if the member is missing.
-    ///
-    /// - Throws: ``Problem`` 400 if the member is not a Boolean.
-    func boolean(_ name: String) throws(Problem) -> Bool? {
-        guard let value = self[name] else { return nil }
-        guard let boolean = value.boolValue else {
-            throw Problem.invalid("\"\(name)\" is not a Boolean.", "Use true or false, without quotes.")
-        }
-        return boolean
-    }
-}

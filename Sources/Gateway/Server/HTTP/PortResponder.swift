@@ -72,7 +72,7 @@ struct PortResponder: HTTPResponder {
         // An OpenAI client may call an endpoint that Orchestra does not have, such as /v1/embeddings.
         let isUnmatched = problem.isUnmatchedRoute && request.uri.path.hasPrefix("/v1/")
         if ChatEndpoint.endpoints.contains(context.endpointPath ?? "") || isUnmatched {
-            problem.members.append(("error", problem.asOpenAIError["error"] ?? .null))
+            problem.isForOpenAIClient = true
         }
         return problem
     }

@@ -17,8 +17,16 @@ struct Problem: Error, Sendable {
     var allow: String?
     /// The value of the `WWW-Authenticate` header, for 401 and 403.
     var challenge: String?
-    /// Additional members of the JSON document.
-    var members: [JSONValue.Member] = []
+    /// The position of the error in the request's body.
+    var place: JSONParseError.Place?
+    /// The id of a workflow that may have been started despite the error.
+    var workflowID: String?
+    /// The names of the available workflows, if the request names another.
+    var availableWorkflows: [String]?
+    /// The reasons why the gateway is not ready.
+    var unavailableReasons: [String]?
+    /// Whether the document also has the error in the form that OpenAI's clients read.
+    var isForOpenAIClient = false
     /// Whether `detail` can reveal internal information, such as the addresses of silos and models.
     var isInternal = false
     /// Whether no endpoint has the request's path and method.
@@ -38,17 +46,12 @@ struct Problem: Error, Sendable {
 
     /// Returns the HTTP response. `path` is the request's path, which becomes the problem's `instance`.
     func response(path: String) -> Response {
-        var fields: [JSONValue.Member] = [
-            ("type", .string("urn:orchestra:problem:\(code)")),
-            ("title", .string(status.reasonPhrase)),
-            ("status", .integer(status.code)),
-            ("code", .string(code)),
-            ("detail", .string(isInternal ? Secrets.shared.redacting(detail) : detail)),
-            ("instance", .string(path)),
-        ]
-        if let nextStep { fields.append(("nextStep", .string(nextStep))) }
-        fields += members
-        var response = Response.json(status, .object(fields), contentType: "application/problem+json")
+        let document = API.Problem(
+            type: "urn:orchestra:problem:\(code)", title: status.reasonPhrase, status: status.code, code: code,
+            detail: isInternal ? Secrets.shared.redacting(detail) : detail, instance: path, nextStep: nextStep,
+            line: place?.line, column: place?.column, byte: place?.byte, workflowId: workflowID,
+            workflows: availableWorkflows, missing: unavailableReasons, error: isForOpenAIClient ? asOpenAIError : nil)
+        var response = Response.json(status, document.json, contentType: "application/problem+json")
         if let retryAfter { response.headers[.retryAfter] = String(retryAfter) }
         if let allow { response.headers[.allow] = allow }
         if let challenge { response.headers[.wwwAuthenticate] = challenge }
@@ -58,6 +61,16 @@ struct Problem: Error, Sendable {
 }
 
 extension Problem {
+    /// Returns the problem for an invalid request body.
+    static func invalid(_ detail: String, _ nextStep: String) -> Problem {
+        Problem(.badRequest, code: "invalidArgument", detail: detail, nextStep: nextStep)
+    }
+
+    /// Creates the problem for a request that does not match its type.
+    init(_ error: FieldError) {
+        self = .invalid(error.description, error.nextStep ?? "See the request's schema at /openapi.json.")
+    }
+
     /// Creates the HTTP problem for a runtime error.
     init(_ error: OrchestraError) {
         let (status, retryAfter): (HTTPResponse.Status, Int?) =

@@ -6,10 +6,14 @@ import OrchestraTransport
 
 /// The endpoints of an HTTP port. It wraps Hummingbird's router, and lists the valid routes in 404 and 405 responses.
 ///
-/// To add an endpoint, write a handler and register it:
+/// To add an endpoint, declare its types in `APITypes`, and register a handler. The handler's signature determines how
+/// the body is decoded and checked, and what the OpenAPI document says about the request and the response.
 ///
 /// ```swift
-/// routes.get("/v1/things/{id}", Endpoint("thing", summary: "Returns a thing."), handler: thing)
+/// routes.post("/v1/things", Endpoint("addThing", summary: "Adds a thing.", for: .runWorkflows)) {
+///     (body: API.AddThingRequest, request, context) in
+///     try Reply(API.Thing(name: body.name))
+/// }
 /// ```
 package struct Routes {
     /// The per-request state that a handler receives.
@@ -48,6 +52,10 @@ package struct Routes {
 
     /// A request handler. It throws a ``Problem`` or an `OrchestraError` to send an error response.
     typealias Handler = @Sendable (Request, Context) async throws -> Response
+    /// A handler for a request whose body it does not need, or reads itself.
+    typealias BodylessHandler<Result> = @Sendable (Request, Context) async throws -> Result
+    /// A handler for a request with a JSON body. The request counts against the gateway's limits until it returns.
+    typealias BodyHandler<Body, Result> = @Sendable (Body, Request, Context) async throws -> Result
 
     struct Known: Sendable {
         var path: RouterPath
@@ -57,16 +65,19 @@ package struct Routes {
     let router = Router(context: Context.self)
     let access: Access
     private let audit: AuditLog?
+    private let bodies: RequestBodies
     private(set) var known: [Known] = []
 
-    package init() { self.init(access: .unrestricted, audit: nil) }
+    package init() { self.init(access: .unrestricted, audit: nil, bodies: RequestBodies(GatewayLimits())) }
 
     /// Creates an empty routing table.
     ///
     /// - Parameters:
     ///   - access: The policy that authenticates and authorizes callers.
     ///   - audit: The log that records their requests, or `nil` for none.
-    init(access: Access, audit: AuditLog?) {
+    ///   - bodies: Reads the bodies of requests within the gateway's limits.
+    init(access: Access, audit: AuditLog?, bodies: RequestBodies) {
+        self.bodies = bodies
         self.access = access
         self.audit = audit
     }
@@ -74,17 +85,62 @@ package struct Routes {
     /// Adds a `GET` and `HEAD` endpoint.
     ///
     /// In `path`, `{name}` matches one non-empty segment. Its percent-encoded value is in `context.parameters`.
-    mutating func get(_ path: RouterPath, _ endpoint: Endpoint, handler: @escaping Handler) {
-        add(.get, path: path, endpoint: endpoint, handler: handler)
-        add(.head, path: path, endpoint: endpoint, handler: handler)
+    mutating func get(_ path: RouterPath, _ endpoint: Endpoint, handler: @escaping BodylessHandler<some EndpointResult>)
+    {
+        on(.get, path: path, endpoint: endpoint, handler: handler)
+        on(.head, path: path, endpoint: endpoint, handler: handler)
     }
 
-    mutating func post(_ path: RouterPath, _ endpoint: Endpoint, handler: @escaping Handler) {
-        add(.post, path: path, endpoint: endpoint, handler: handler)
+    mutating func post(
+        _ path: RouterPath, _ endpoint: Endpoint, handler: @escaping BodylessHandler<some EndpointResult>
+    ) {
+        on(.post, path: path, endpoint: endpoint, handler: handler)
     }
 
-    mutating func delete(_ path: RouterPath, _ endpoint: Endpoint, handler: @escaping Handler) {
-        add(.delete, path: path, endpoint: endpoint, handler: handler)
+    mutating func post<Body: APIRequest>(
+        _ path: RouterPath, _ endpoint: Endpoint, handler: @escaping BodyHandler<Body, some EndpointResult>
+    ) {
+        on(.post, path: path, endpoint: endpoint, handler: handler)
+    }
+
+    mutating func patch<Body: APIRequest>(
+        _ path: RouterPath, _ endpoint: Endpoint, handler: @escaping BodyHandler<Body, some EndpointResult>
+    ) {
+        on(.patch, path: path, endpoint: endpoint, handler: handler)
+    }
+
+    mutating func delete(
+        _ path: RouterPath, _ endpoint: Endpoint, handler: @escaping BodylessHandler<some EndpointResult>
+    ) {
+        on(.delete, path: path, endpoint: endpoint, handler: handler)
+    }
+
+    private mutating func on<Result: EndpointResult>(
+        _ method: HTTPRequest.Method, path: RouterPath, endpoint: Endpoint, handler: @escaping BodylessHandler<Result>
+    ) {
+        var described = endpoint
+        described.responseContents = Result.contents
+        add(method, path: path, endpoint: described) { request, context in
+            try await handler(request, context).response(status: endpoint.status)
+        }
+    }
+
+    private mutating func on<Body: APIRequest, Result: EndpointResult>(
+        _ method: HTTPRequest.Method, path: RouterPath, endpoint: Endpoint,
+        handler: @escaping BodyHandler<Body, Result>
+    ) {
+        var described = endpoint
+        if Body.self != API.Empty.self { described.requestBody = .json(Body.self) }
+        // A body is required if the type cannot be decoded from a missing one.
+        described.needsBody = (try? Body(body: .none)) == nil
+        described.responseContents = Result.contents
+        add(method, path: path, endpoint: described) { [bodies] request, context in
+            let result = try await bodies.decode(request, context: context, mayBeLarge: endpoint.acceptsLargeBody) {
+                body in
+                try await handler(body, request, context)
+            }
+            return try await result.response(status: endpoint.status)
+        }
     }
 
     /// Adds a `GET` endpoint whose response does not depend on the request. Callers do not need to import Hummingbird.
@@ -95,10 +151,11 @@ package struct Routes {
         _ make: @escaping @Sendable () async throws -> [UInt8]
     ) {
         get(RouterPath(path), Endpoint(path)) { _, _ in
-            .encoded(.ok, ByteBuffer(bytes: try await make()), contentType: contentType)
+            Response.encoded(.ok, ByteBuffer(bytes: try await make()), contentType: contentType)
         }
     }
 
+    /// Adds an endpoint whose `requestBody` and `responseContents` the caller has set.
     mutating func add(
         _ method: HTTPRequest.Method, path: RouterPath, endpoint: Endpoint, handler: @escaping Handler
     ) {

@@ -20,7 +20,6 @@ struct ChatEndpoint: Sendable {
     var calls: WorkflowCalls
     /// Limits the number of completions in progress.
     let streams: ConcurrencyLimiter
-    let bodies: RequestBodies
     let admission: WorkflowAdmission
 
     /// The names of the endpoints whose errors must also have OpenAI's error format.
@@ -29,23 +28,27 @@ struct ChatEndpoint: Sendable {
     private static let timeout = Duration.seconds(3_600)
 
     /// Handles `GET /v1/models`.
-    func models(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        .json(.ok, ["object": "list", "data": .array(agents.map(\.asModel))])
+    func models(_ request: Request, _ context: Routes.Context) throws -> Reply<API.ModelList> {
+        try Reply(API.ModelList(data: agents.map(\.asModel)))
     }
 
     /// Handles `GET /v1/models/{name}`.
-    func model(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        .json(.ok, try agents.named(context.parameters.get("name")?.percentDecoded ?? "").asModel)
+    func model(_ request: Request, _ context: Routes.Context) throws -> Reply<API.Model> {
+        try Reply(agents.named(context.parameters.get("name")?.percentDecoded ?? "").asModel)
     }
 
     /// Handles `POST /v1/chat/completions`.
-    func complete(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        try await from(context).answer(request, context, in: ChatCompletionsAPI.self)
+    func complete(_ body: API.ChatCompletionRequest, request: Request, context: Routes.Context) async throws
+        -> CompletionReply<ChatCompletionsAPI>
+    {
+        try await from(context).answer(body, request: request, context: context)
     }
 
     /// Handles `POST /v1/responses`.
-    func respond(_ request: Request, _ context: Routes.Context) async throws -> Response {
-        try await from(context).answer(request, context, in: ResponsesAPI.self)
+    func respond(_ body: API.ResponseRequest, request: Request, context: Routes.Context) async throws
+        -> CompletionReply<ResponsesAPI>
+    {
+        try await from(context).answer(body, request: request, context: context)
     }
 
     private func from(_ context: Routes.Context) -> ChatEndpoint {
@@ -54,38 +57,32 @@ struct ChatEndpoint: Sendable {
         return endpoint
     }
 
-    private func answer<API: CompletionAPI>(
-        _ request: Request, _ context: Routes.Context, in _: API.Type
-    ) async throws -> Response {
+    private func answer<Format: CompletionAPI>(
+        _ body: Format.Body, request: Request, context: Routes.Context
+    ) async throws -> CompletionReply<Format> {
         let key = try request.idempotencyKey()
         let name = key.map { WorkflowIdentity.id(forKey: $0, of: context.caller) } ?? UUID().uuidString.lowercased()
         let id = try context.principal.key(name, isChange: true)
-        let completion = try await bodies.json(request, context: context, mayBeLarge: true) { body in
-            guard let body else {
-                throw Problem(
-                    .badRequest, code: "invalidArgument", detail: "The body is empty.",
-                    nextStep: "Send \"model\" and the messages.")
-            }
-            var completion = try API.request(from: body)
-            context.audit?.note(workflow: id, ["agent": completion.model])
-            _ = try agents.named(completion.model)
-            if let previous = completion.previousResponse {
-                completion.messages = try await messages(of: previous, context) + completion.messages
-            }
-            try completion.checkLength()
-            try await admission.checkQuota(id, size: completion.size, calls)
-            try await completion.storeAttachments(in: calls.cluster.blobs(of: id), for: context.caller)
-            try admission.limits.check(largeInputSize: completion.size)
-            return completion
+        var completion = try Format.request(from: body)
+        context.audit?.note(workflow: id, ["agent": completion.model])
+        _ = try agents.named(completion.model)
+        if let previous = completion.previousResponse {
+            completion.messages = try await messages(of: previous, context) + completion.messages
         }
+        try completion.checkLength()
+        try await admission.checkQuota(id, size: completion.size, calls)
+        try await completion.storeAttachments(in: calls.cluster.blobs(of: id), for: context.caller)
+        try admission.limits.check(largeInputSize: completion.size)
         let run = Run(id: id, request: completion, isIdempotent: key != nil)
-        let encoder = API(id: id, request: completion, created: .now)
-        var response =
-            try completion.isStreamed
-            ? stream(run, encoder: encoder, context: context)
-            : await nonStreaming(run, encoder: encoder, request: request, context: context)
-        response.locate(workflow: id)
-        return response
+        let encoder = Format(id: id, request: completion, created: .now)
+        return CompletionReply {
+            var response =
+                try run.request.isStreamed
+                ? stream(run, encoder: encoder, context: context)
+                : await nonStreaming(run, encoder: encoder, request: request, context: context)
+            response.locate(workflow: id)
+            return response
+        }
     }
 
     /// Returns the messages of an earlier response that the caller may read.
@@ -125,7 +122,7 @@ struct ChatEndpoint: Sendable {
             _ = text.apply(event)
             if case .message(let message) = event { reasoning += message.reasoning }
         }
-        var response = Response.json(.ok, encoder.document(text: text.text, reasoning: reasoning, usage))
+        var response = Response.json(.ok, encoder.document(text: text.text, reasoning: reasoning, usage).json)
         // Watching for a disconnect consumes the client's next request, so the connection cannot be reused.
         response.headers[.connection] = "close"
         return response
@@ -159,7 +156,7 @@ struct ChatEndpoint: Sendable {
 
     // MARK: Streaming
 
-    private func stream<API: CompletionAPI>(_ run: Run, encoder: API, context: Routes.Context) throws(Problem)
+    private func stream(_ run: Run, encoder: some CompletionAPI, context: Routes.Context) throws(Problem)
         -> Response
     {
         try WorkStream<CompletionEvent> { emit in
@@ -207,6 +204,15 @@ struct ChatEndpoint: Sendable {
     }
 }
 
+/// The result of a completion. The wait for the agent begins only after the request's body has been released.
+struct CompletionReply<Format: CompletionAPI>: EndpointResult {
+    static var contents: [Endpoint.Content] { [.json(Format.Document.self), .events(Format.eventTypes)] }
+
+    let answer: @Sendable () async throws -> Response
+
+    func response(status: HTTPResponse.Status) async throws -> Response { try await answer() }
+}
+
 /// Accumulates the text of an agent's answer, including the text between tool calls.
 struct AnswerText {
     private(set) var text = ""
@@ -234,25 +240,15 @@ struct AnswerText {
 }
 
 extension Agent {
-    fileprivate var asModel: JSONValue {
-        [
-            "id": .string(name), "object": "model", "created": 0, "owned_by": "orchestra",
-            "description": .string(description),
-        ]
-    }
+    fileprivate var asModel: API.Model { API.Model(id: name, description: description) }
 }
 
 extension Problem {
     /// The problem in the error format of OpenAI's API.
-    var asOpenAIError: JSONValue {
-        let next = nextStep.map { " \($0)" } ?? ""
-        return [
-            "error": [
-                "message": .string(detail + next),
-                "type": .string(status.code < 500 ? "invalid_request_error" : "api_error"), "param": nil,
-                "code": .string(code),
-            ]
-        ]
+    var asOpenAIError: API.OpenAIError {
+        API.OpenAIError(
+            message: detail + (nextStep.map { " \($0)" } ?? ""),
+            type: status.code < 500 ? "invalid_request_error" : "api_error", code: code)
     }
 }
 

@@ -6,13 +6,19 @@ import OrchestraWorkflows
 
 /// One of OpenAI's APIs for generating a message. A value encodes the response to one request.
 protocol CompletionAPI: Sendable {
-    /// Parses a request body.
-    static func request(from body: JSONValue) throws(Problem) -> CompletionRequest
+    associatedtype Body: APIRequest
+    associatedtype Document: APIValue
+
+    /// The types of the events of a stream.
+    static var eventTypes: [any APIEvent.Type] { get }
+
+    /// Checks and converts a request body.
+    static func request(from body: Body) throws(Problem) -> CompletionRequest
 
     init(id: String, request: CompletionRequest, created: Timestamp)
 
     /// Returns the body of a response that is not streamed.
-    func document(text: String, reasoning: String, _ usage: TokenUsage) -> JSONValue
+    func document(text: String, reasoning: String, _ usage: TokenUsage) -> Document
 
     /// Returns the Server-Sent Events for the next update of a stream.
     mutating func events(for update: CompletionUpdate) -> [CompletionEvent]
@@ -38,9 +44,9 @@ struct CompletionRequest: Sendable {
     var model: String
     /// The history, followed by the user message to answer.
     var messages: [ChatMessage] = []
-    var isStreamed: Bool
-    var wantsUsage: Bool
-    var includesReasoning: Bool
+    var isStreamed = false
+    var wantsUsage = false
+    var includesReasoning = false
     /// The id of an earlier response whose messages precede these.
     var previousResponse: String?
 
@@ -61,35 +67,20 @@ struct CompletionRequest: Sendable {
             history: messages.count > 1 ? messages.dropLast() : nil)
     }
 
-    /// Parses the members that both APIs have.
+    /// Converts the fields that both APIs have.
     ///
     /// - Parameters:
+    ///   - model: The agent's name.
     ///   - items: The messages. Tool calls and tool results among them are dropped.
     ///   - format: The requested response format.
-    init(_ body: JSONValue, items: [JSONValue], format: JSONValue?) throws(Problem) {
-        guard let model = body["model"]?.stringValue else {
-            throw .invalid(
-                "\"model\" is missing or is not a string.", "Set it to an agent's name. GET /v1/models lists them.")
-        }
+    init(model: String, items: [API.InputMessage], format: API.TypedOption?) throws(Problem) {
         self.model = model
-        if let stream = body["stream"], stream != .null, stream.boolValue == nil {
-            throw .invalid("\"stream\" is \(stream.kind).", "Use true or false, without quotes.")
-        }
-        isStreamed = body["stream"]?.boolValue ?? false
-        wantsUsage = body["stream_options"]?["include_usage"]?.boolValue ?? false
-        includesReasoning = body["include_reasoning"]?.boolValue ?? false
-        for name in ["tool_choice", "function_call"] where ![.null, "auto", "none"].contains(body[name] ?? .null) {
-            throw .invalid(
-                "\"\(name)\" requires a call of one of the request's tools, but an agent calls only its own tools.",
-                "Remove \"\(name)\", or add the tool to the agent.")
-        }
-        if let type = format?["type"]?.stringValue, type != "text" {
+        if let type = format?.type, type != "text" {
             throw .invalid(
                 "The response format is \(type.prefix(50)), but only text is supported.",
                 "Remove it. To get JSON, give the agent an output schema.")
         }
         guard !items.isEmpty else { throw .invalid("The request has no messages.", "Send at least one user message.") }
-        guard items.count <= WorkflowAdmission.maximumMessages else { throw CompletionRequest.tooManyMessages }
         var last: ChatMessage?
         for item in items {
             last = try CompletionRequest.message(item)
@@ -102,11 +93,19 @@ struct CompletionRequest: Sendable {
         }
     }
 
-    private static let tooManyMessages = Problem.invalid(
-        "There are more than \(WorkflowAdmission.maximumMessages) messages.", "Leave out the oldest ones.")
+    /// Rejects a request that insists on a call of one of the client's tools.
+    static func check(toolChoice: StringOr<API.TypedOption>?, named field: String) throws(Problem) {
+        guard let toolChoice, toolChoice != .string("auto"), toolChoice != .string("none") else { return }
+        throw .invalid(
+            "\"\(field)\" requires a call of one of the request's tools, but an agent calls only its own tools.",
+            "Remove \"\(field)\", or add the tool to the agent.")
+    }
 
     func checkLength() throws(Problem) {
-        guard messages.count <= WorkflowAdmission.maximumMessages else { throw CompletionRequest.tooManyMessages }
+        guard messages.count <= WorkflowAdmission.maximumMessages else {
+            throw .invalid(
+                "There are more than \(WorkflowAdmission.maximumMessages) messages.", "Leave out the oldest ones.")
+        }
     }
 
     /// Moves inline images and files to the blob store, and checks the blobs that the last message refers to.
@@ -125,12 +124,12 @@ struct CompletionRequest: Sendable {
         }
     }
 
-    private static func message(_ item: JSONValue) throws(Problem) -> ChatMessage? {
-        guard item["role"] != nil || item["type"] == nil else { return nil }
-        switch item["role"]?.stringValue {
-        case "assistant": return ChatMessage(.assistant, parts: try parts(item["content"]))
+    private static func message(_ item: API.InputMessage) throws(Problem) -> ChatMessage? {
+        guard item.role != nil || item.type == nil else { return nil }
+        switch item.role {
+        case "assistant": return ChatMessage(.assistant, parts: try parts(item.content))
         // Callers must not override the agent's instructions, so system messages become user messages.
-        case "user", "system", "developer": return ChatMessage(.user, parts: try parts(item["content"]))
+        case "user", "system", "developer": return ChatMessage(.user, parts: try parts(item.content))
         case "tool", "function": return nil
         case let role:
             throw .invalid(
@@ -138,17 +137,21 @@ struct CompletionRequest: Sendable {
         }
     }
 
-    private static func parts(_ content: JSONValue?) throws(Problem) -> [ContentPart] {
+    private static func parts(_ content: StringOr<[StringOr<API.InputPart>]>?) throws(Problem) -> [ContentPart] {
         switch content {
         case .string(let text): return MessageContent(text).parts
-        case .null, nil: return []
-        case .array(let elements):
+        case nil: return []
+        case .other(let elements):
             var parts: [ContentPart] = []
             for element in elements {
-                if let text = element.stringValue ?? (element["text"] ?? element["refusal"])?.stringValue {
-                    parts += MessageContent(text).parts
-                } else {
-                    parts.append(ContentPart(try attachment(element)))
+                switch element {
+                case .string(let text): parts += MessageContent(text).parts
+                case .other(let part):
+                    if let text = part.text ?? part.refusal {
+                        parts += MessageContent(text).parts
+                    } else {
+                        parts.append(ContentPart(try attachment(part)))
+                    }
                 }
             }
             guard parts.count(where: { $0.attachment != nil }) <= WorkflowAdmission.maximumAttachments else {
@@ -156,18 +159,24 @@ struct CompletionRequest: Sendable {
                     "A message has more than \(WorkflowAdmission.maximumAttachments) attachments.", "Send fewer.")
             }
             return parts
-        case .some(let other):
-            throw .invalid("A message's content is \(other.kind).", "Send a string or a list of parts.")
         }
     }
 
-    private static func attachment(_ part: JSONValue) throws(Problem) -> Attachment {
-        let file = part["file"] ?? part
-        let type = part["type"]?.stringValue ?? part.kind
-        let name = file["filename"]?.stringValue
-        if let id = file["file_id"]?.stringValue { return Attachment(.blob(id), mediaType: "", name: name) }
-        let image = part["image_url"].flatMap { $0["url"] ?? $0 }?.stringValue
-        guard let url = image ?? (file["file_data"] ?? file["file_url"])?.stringValue else {
+    private static func attachment(_ part: API.InputPart) throws(Problem) -> Attachment {
+        let file =
+            part.file
+            ?? API.InputPart.File(
+                filename: part.filename, fileID: part.fileID, fileData: part.fileData, fileURL: part.fileURL)
+        let type = part.type ?? ""
+        let name = file.filename
+        if let id = file.fileID { return Attachment(.blob(id), mediaType: "", name: name) }
+        let image: String? =
+            switch part.imageURL {
+            case .string(let url): url
+            case .other(let image): image.url
+            case nil: nil
+            }
+        guard let url = image ?? file.fileData ?? file.fileURL else {
             throw .invalid(
                 "A message has a part of the unsupported type \"\(type.prefix(50))\".", "Send text, images or files.")
         }
@@ -184,12 +193,5 @@ struct CompletionRequest: Sendable {
             throw .invalid("An image or file is not valid base64.", "Send a URL such as data:image/png;base64,iVBOR…")
         }
         return attachment
-    }
-}
-
-extension Problem {
-    /// Returns the problem for an invalid request body.
-    static func invalid(_ detail: String, _ nextStep: String) -> Problem {
-        Problem(.badRequest, code: "invalidArgument", detail: detail, nextStep: nextStep)
     }
 }

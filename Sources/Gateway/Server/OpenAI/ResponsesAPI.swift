@@ -5,6 +5,7 @@ import OrchestraModels
 struct ResponsesAPI: CompletionAPI {
     /// The author's name of the user message that holds a request's instructions.
     static let instructionsAuthor = "instructions"
+    static let eventTypes: [any APIEvent.Type] = [API.ResponseEvent.self]
 
     private let id: String
     private let request: CompletionRequest
@@ -19,97 +20,103 @@ struct ResponsesAPI: CompletionAPI {
         self.created = created
     }
 
-    static func request(from body: JSONValue) throws(Problem) -> CompletionRequest {
-        for name in ["background", "conversation", "prompt"] where ![.null, false].contains(body[name] ?? .null) {
+    static func request(from body: API.ResponseRequest) throws(Problem) -> CompletionRequest {
+        let unsupported = [
+            ("background", body.background == true), ("conversation", body.conversation != nil),
+            ("prompt", body.prompt != nil),
+        ]
+        for (name, isPresent) in unsupported where isPresent {
             throw .invalid("\"\(name)\" is not supported.", "Remove it. To continue a chat, send previous_response_id.")
         }
-        let input =
-            body["input"]?.stringValue.map { [["role": "user", "content": .string($0)]] } ?? body["input"]?.arrayValue
-        var request = try CompletionRequest(body, items: input ?? [], format: body["text"]?["format"])
-        if let instructions = body["instructions"]?.stringValue, !instructions.isEmpty {
+        try CompletionRequest.check(toolChoice: body.toolChoice, named: "tool_choice")
+        let items =
+            switch body.input {
+            case .string(let text): [API.InputMessage(role: "user", content: .string(text))]
+            case .other(let items): items
+            }
+        var request = try CompletionRequest(model: body.model, items: items, format: body.text?.format)
+        if let instructions = body.instructions, !instructions.isEmpty {
             request.messages.insert(ChatMessage(.user, instructions, name: instructionsAuthor), at: 0)
         }
-        request.previousResponse = body["previous_response_id"]?.stringValue
-        request.includesReasoning = false
+        request.isStreamed = body.stream ?? false
+        request.previousResponse = body.previousResponseID
         return request
     }
 
-    func document(text: String, reasoning: String, _ usage: TokenUsage) -> JSONValue {
-        var response = response("completed", output: [message(text)])
-        response.set(
-            "usage",
-            [
-                "input_tokens": .integer(usage.inputTokens),
-                "input_tokens_details": [
-                    "cached_tokens": .integer(usage.cachedInputTokens),
-                    "cache_write_tokens": .integer(usage.cacheWriteTokens),
-                ],
-                "output_tokens": .integer(usage.outputTokens),
-                "output_tokens_details": ["reasoning_tokens": .integer(usage.reasoningTokens)],
-                "total_tokens": .integer(usage.totalTokens),
-            ])
+    func document(text: String, reasoning: String, _ usage: TokenUsage) -> API.ModelResponse {
+        var response = response(.completed, output: [message(text)])
+        response.usage = API.ModelResponse.Usage(
+            inputTokens: usage.inputTokens,
+            inputDetails: API.InputTokenDetails(
+                cachedTokens: usage.cachedInputTokens, cacheWriteTokens: usage.cacheWriteTokens),
+            outputTokens: usage.outputTokens,
+            outputDetails: API.OutputTokenDetails(reasoningTokens: usage.reasoningTokens),
+            totalTokens: usage.totalTokens)
         return response
     }
 
     mutating func events(for update: CompletionUpdate) -> [CompletionEvent] {
-        let place: [JSONValue.Member] = [("item_id", messageID), ("output_index", 0), ("content_index", 0)]
+        if case .chunk(.text(let piece)) = update { text += piece }
+        var encoded: [CompletionEvent] = []
+        for var event in unnumberedEvents(for: update) {
+            event.sequenceNumber = sequenceNumber
+            sequenceNumber += 1
+            encoded.append(CompletionEvent(name: event.type, data: event.json.jsonText))
+        }
+        return encoded
+    }
+
+    private func unnumberedEvents(for update: CompletionUpdate) -> [API.ResponseEvent] {
         switch update {
         case .start:
-            let response = response("in_progress", output: [])
+            let response = response(.inProgress, output: [])
             return [
-                event("response.created", [("response", response)]),
-                event("response.in_progress", [("response", response)]),
-                event("response.output_item.added", [("output_index", 0), ("item", message(nil))]),
-                event("response.content_part.added", place + [("part", part(""))]),
+                API.ResponseEvent(type: "response.created", response: response),
+                API.ResponseEvent(type: "response.in_progress", response: response),
+                API.ResponseEvent(type: "response.output_item.added", outputIndex: 0, item: message(nil)),
+                partEvent("response.content_part.added", text: ""),
             ]
         case .chunk(.reasoning): return []
-        case .chunk(.text(let piece)):
-            text += piece
-            return [event("response.output_text.delta", place + [("delta", .string(piece)), ("logprobs", [])])]
+        case .chunk(.text(let piece)): return [textEvent("response.output_text.delta", delta: piece)]
         case .end(let usage):
             return [
-                event("response.output_text.done", place + [("text", .string(text)), ("logprobs", [])]),
-                event("response.content_part.done", place + [("part", part(text))]),
-                event("response.output_item.done", [("output_index", 0), ("item", message(text))]),
-                event("response.completed", [("response", document(text: text, reasoning: "", usage))]),
+                textEvent("response.output_text.done", text: text),
+                partEvent("response.content_part.done", text: text),
+                API.ResponseEvent(type: "response.output_item.done", outputIndex: 0, item: message(text)),
+                API.ResponseEvent(type: "response.completed", response: document(text: text, reasoning: "", usage)),
             ]
         case .failure(let problem):
-            let error = problem.asOpenAIError["error"] ?? .null
-            var response = response("failed", output: [])
-            response.set("error", ["code": "server_error", "message": error["message"] ?? .null])
+            let error = problem.asOpenAIError
+            var response = response(.failed, output: [])
+            response.error = API.ModelResponse.Failure(message: error.message)
             // OpenAI's clients raise an exception only for an event that has an `error` member.
-            return [event("response.failed", [("response", response), ("error", error)])]
+            return [API.ResponseEvent(type: "response.failed", response: response, error: error)]
         }
     }
 
-    private var messageID: JSONValue { .string("msg_\(id)") }
+    private var messageID: String { "msg_\(id)" }
 
-    private mutating func event(_ type: String, _ members: [JSONValue.Member]) -> CompletionEvent {
-        defer { sequenceNumber += 1 }
-        let json = JSONValue.object([("type", .string(type)), ("sequence_number", .integer(sequenceNumber))] + members)
-        return CompletionEvent(name: type, data: json.jsonText)
+    private func partEvent(_ type: String, text: String) -> API.ResponseEvent {
+        API.ResponseEvent(
+            type: type, itemID: messageID, outputIndex: 0, contentIndex: 0, part: API.ModelResponse.Text(text: text))
     }
 
-    private func response(_ status: JSONValue, output: [JSONValue]) -> JSONValue {
-        [
-            "id": .string(id), "object": "response",
-            "created_at": .integer(Int(created.millisecondsSinceEpoch / 1_000)),
-            "status": status, "model": .string(request.model), "output": .array(output), "error": nil,
-            "incomplete_details": nil, "previous_response_id": .string(request.previousResponse),
-            "parallel_tool_calls": true, "tool_choice": "auto", "tools": [], "usage": nil,
-        ]
+    private func textEvent(_ type: String, delta: String? = nil, text: String? = nil) -> API.ResponseEvent {
+        API.ResponseEvent(
+            type: type, itemID: messageID, outputIndex: 0, contentIndex: 0, delta: delta, text: text, logprobs: [])
+    }
+
+    private func response(_ status: API.ModelResponse.Status, output: [API.ModelResponse.Message]) -> API.ModelResponse
+    {
+        API.ModelResponse(
+            id: id, createdAt: Int(created.millisecondsSinceEpoch / 1_000), status: status, model: request.model,
+            output: output, previousResponseID: request.previousResponse)
     }
 
     /// Returns the output message. Pass `nil` for a message that has just started.
-    private func message(_ text: String?) -> JSONValue {
-        [
-            "id": messageID, "type": "message", "role": "assistant",
-            "status": text == nil ? "in_progress" : "completed",
-            "content": .array(text.map { [part($0)] } ?? []),
-        ]
-    }
-
-    private func part(_ text: String) -> JSONValue {
-        ["type": "output_text", "text": .string(text), "annotations": []]
+    private func message(_ text: String?) -> API.ModelResponse.Message {
+        API.ModelResponse.Message(
+            id: messageID, status: text == nil ? .inProgress : .completed,
+            content: text.map { [API.ModelResponse.Text(text: $0)] } ?? [])
     }
 }

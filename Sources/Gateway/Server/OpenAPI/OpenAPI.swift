@@ -2,27 +2,23 @@ import HTTPTypes
 import Hummingbird
 import OrchestraCore
 
-extension Routes {
-    /// Generates the OpenAPI document from the routing table.
-    ///
-    /// - Parameters:
-    ///   - version: The program's version.
-    ///   - schemas: The named schemas that the endpoints refer to.
-    func openAPI(version: String, schemas: [(String, JSONValue)]) -> JSONValue {
-        let paths = known.compactMap { route -> JSONValue.Member? in
-            let operations = route.endpoints.filter { $0.method != .head && $0.endpoint.summary != nil }
-            guard !operations.isEmpty else { return nil }
+/// The OpenAPI document of a routing table. Its schemas are derived from the types of the handlers.
+struct OpenAPIDocument: Sendable {
+    let routes: [Routes.Known]
+    /// The program's version.
+    let version: String
+    /// Whether credentials are optional.
+    let isOpen: Bool
+
+    var json: JSONValue {
+        let components = SchemaComponents()
+        var paths: [JSONValue.Member] = []
+        for route in routes {
             let path = "\(route.path)"
-            let names = path.split(separator: "/").filter { $0.hasPrefix("{") }.map {
-                String($0.dropFirst().dropLast())
+            let operations = route.endpoints.filter { $0.method != .head && $0.endpoint.summary != nil }.map {
+                ($0.method.rawValue.lowercased(), operation(of: $0.endpoint, at: path, components))
             }
-            return (
-                path,
-                .object(
-                    operations.map { method, endpoint in
-                        (method.rawValue.lowercased(), endpoint.operation(in: names, isOpen: access.isOpen))
-                    })
-            )
+            if !operations.isEmpty { paths.append((path, .object(operations))) }
         }
         return [
             "openapi": "3.1.0",
@@ -33,60 +29,72 @@ extension Routes {
             ],
             "paths": .object(paths),
             "components": [
-                "schemas": .object(schemas),
+                "schemas": components.schemas,
                 "securitySchemes": ["key": ["type": "http", "scheme": "bearer"]],
             ],
         ]
     }
+
+    private func operation(of endpoint: Endpoint, at path: String, _ components: SchemaComponents) -> JSONValue {
+        var operation: JSONValue = [
+            "operationId": .string(endpoint.name), "summary": .string(endpoint.summary ?? ""),
+            "parameters": .array(endpoint.describeParameters(at: path)),
+        ]
+        if let body = endpoint.requestBody {
+            let content = JSONValue.object(body.mediaTypes(components).prefix(1).map(\.self))
+            operation.set("requestBody", ["required": .bool(endpoint.needsBody), "content": content])
+        }
+        if let scope = endpoint.scope {
+            let needed: [JSONValue] = ([scope] + endpoint.alternativeScopes).map { ["key": [.string($0.rawValue)]] }
+            operation.set("security", .array(isOpen ? needed + [[:]] : needed))
+        }
+        var success: JSONValue = ["description": .string(endpoint.status.reasonPhrase)]
+        if !endpoint.responseContents.isEmpty {
+            success.set("content", .object(endpoint.responseContents.flatMap { $0.mediaTypes(components) }))
+        }
+        let problem: JSONValue = [
+            "description": "An error, with a description and a suggested next step.",
+            "content": ["application/problem+json": ["schema": components.schema(of: API.Problem.self)]],
+        ]
+        operation.set("responses", .object([("\(endpoint.status.code)", success), ("default", problem)]))
+        return operation
+    }
 }
 
 extension Endpoint {
-    /// Returns the endpoint's OpenAPI operation object.
-    ///
-    /// - Parameters:
-    ///   - names: The names of the path parameters.
-    ///   - isOpen: Whether credentials are optional.
-    fileprivate func operation(in names: [String], isOpen: Bool) -> JSONValue {
-        var parameters: [JSONValue] = names.map { name in
-            let schema = self.parameters.first { $0.name == name && !$0.isHeader }?.schema
+    fileprivate func describeParameters(at path: String) -> [JSONValue] {
+        let names = path.split(separator: "/").filter { $0.hasPrefix("{") }.map { String($0.dropFirst().dropLast()) }
+        let inPath: [JSONValue] = names.map { name in
+            let schema = parameters.first { $0.name == name && !$0.isHeader }?.schema
             return [
                 "name": .string(name), "in": "path", "required": true,
                 "schema": schema ?? ["type": "string", "minLength": 1, "maxLength": 200],
             ]
         }
-        parameters += self.parameters.filter { $0.isHeader || !names.contains($0.name) }.map { parameter in
+        let others: [JSONValue] = parameters.filter { $0.isHeader || !names.contains($0.name) }.map { parameter in
             [
                 "name": .string(parameter.name), "in": parameter.isHeader ? "header" : "query",
                 "description": .string(parameter.help), "schema": parameter.schema,
             ]
         }
-        var members: [JSONValue.Member] = [
-            ("operationId", .string(name)), ("summary", .string(summary ?? "")), ("parameters", .array(parameters)),
-        ]
-        if let body {
-            let type = body["format"] == "binary" ? "application/octet-stream" : "application/json"
-            let content = JSONValue(dictionaryLiteral: (type, ["schema": body]))
-            members.append(("requestBody", ["required": .bool(needsBody), "content": content]))
-        }
-        if let scope {
-            let needed: [JSONValue] = ([scope] + alternativeScopes).map { ["key": [.string($0.rawValue)]] }
-            members.append(("security", .array(isOpen ? needed + [[:]] : needed)))
-        }
-        var success: [JSONValue.Member] = [("description", .string(status.reasonPhrase))]
-        if let answer {
-            let content: JSONValue = ["schema": answer]
-            success.append(("content", .object([contentType: content])))
-        }
-        let problem: JSONValue = [
-            "description": "An error, with a description and a suggested next step.",
-            "content": ["application/problem+json": ["schema": .reference("Problem")]],
-        ]
-        members.append(("responses", .object([("\(status.code)", .object(success)), ("default", problem)])))
-        return .object(members)
+        return inPath + others
     }
 }
 
-extension JSONValue {
-    /// Returns a reference to a schema in the OpenAPI document's components.
-    static func reference(_ name: String) -> JSONValue { ["$ref": .string("#/components/schemas/\(name)")] }
+extension Endpoint.Content {
+    /// Returns OpenAPI's media type objects by name, the most specific one first.
+    fileprivate func mediaTypes(_ components: SchemaComponents) -> [JSONValue.Member] {
+        switch self {
+        case .json(let type):
+            return [("application/json", ["schema": components.schema(of: type)])]
+        case .binary:
+            // Client generators do not understand a wildcard, so a concrete type comes first.
+            let bytes: JSONValue = ["schema": ["type": "string", "format": "binary"]]
+            return [("application/octet-stream", bytes), ("*/*", bytes)]
+        case .events(let types):
+            // OpenAPI 3.1 cannot describe the events of a stream, so an extension lists them.
+            let events: [JSONValue] = types.map { ["event": .string($0.eventName), "data": components.schema(of: $0)] }
+            return [("text/event-stream", ["schema": ["type": "string"], "x-events": .array(events)])]
+        }
+    }
 }

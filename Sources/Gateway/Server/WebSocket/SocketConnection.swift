@@ -11,6 +11,8 @@ import Synchronization
 /// Requests are handled one at a time, in order. A request that follows something starts a stream, which has its own
 /// task. The connection has no state that a client needs in order to resume.
 final class SocketConnection: Sendable {
+    private typealias Frame = API.Socket.Frame
+
     private static let maximumStreams = 100
     private static let credentialCheckInterval = Duration.seconds(5)
 
@@ -75,15 +77,15 @@ final class SocketConnection: Sendable {
             let user = GatewayUser(context.principal, services, rateName: context.holder.name)
             switch try await services.bodies.admit(context, { try await SocketRequest(members, user: user).perform() })
             {
-            case .result(let data): try await send("result", id: id, members: [("data", data)])
+            case .result(let data): try await send(Frame(type: .result, id: id, data: data.json))
             case .unfollow(let stream):
                 _ = streams.withLock { $0[stream] }?.resolve(())
-                try await send("result", id: id, members: [("data", [:])])
-            case .stream(let data, let stream): return try await open(stream, id: id, result: data)
+                try await send(Frame(type: .result, id: id, data: API.Empty().json))
+            case .stream(let data, let stream): return try await open(stream, id: id, result: data.json)
             }
         } catch {
             // Sending fails only if the connection has ended, which also ends the receive loop.
-            try? await send("error", id: id, members: [("error", describe(error))])
+            try? await send(Frame(type: .error, id: id, error: describe(error)))
         }
         return nil
     }
@@ -98,14 +100,13 @@ final class SocketConnection: Sendable {
         }
         let slot = try StreamSlot(streamLimit, context.holder, inputSize: 0)
         let stop = OneShot<Void>()
-        try await send("result", id: id, members: [("data", result)])
+        try await send(Frame(type: .result, id: id, data: result))
         streams.withLock { $0[id] = stop }
         return {
             defer { withExtendedLifetime(slot) {} }
             let failure = await self.forward(stream, id: id, until: stop)
-            let ending = failure.map { [("error", self.describe($0))] } ?? []
             self.streams.withLock { $0[id] = nil }
-            try? await self.send(failure == nil ? "end" : "error", id: id, members: ending)
+            try? await self.send(Frame(type: failure == nil ? .end : .error, id: id, error: failure.map(self.describe)))
         }
     }
 
@@ -117,7 +118,8 @@ final class SocketConnection: Sendable {
                 do {
                     try await stream { event in
                         try Task.checkCancellation()
-                        try await self.send("event", id: id, members: event.members)
+                        try await self.send(
+                            Frame(type: .event, id: id, event: event.name, cursor: event.cursor, data: event.data))
                     }
                     return nil
                 } catch {
@@ -133,9 +135,9 @@ final class SocketConnection: Sendable {
         }
     }
 
-    private func send(_ type: String, id: String?, members: [JSONValue.Member]) async throws {
+    private func send(_ frame: Frame) async throws {
         guard await checkCredential() else { throw CancellationError() }
-        let text = JSONValue.object([("type", .string(type)), ("id", .string(id))] + members).jsonText
+        let text = frame.json.jsonText
         guard unsentBytes.acquire(text.utf8.count, for: context.holder) else {
             await socket.close(code: 1_013, reason: "Too much data is unread. Reconnect and resume from your cursors.")
             throw CancellationError()
@@ -144,7 +146,7 @@ final class SocketConnection: Sendable {
         try await socket.send(.text(text))
     }
 
-    private func describe(_ error: any Error) -> JSONValue {
+    private func describe(_ error: any Error) -> API.Socket.Failure {
         var problem =
             error as? Problem ?? (error as? OrchestraError).map { Problem($0) }
             ?? Problem(
@@ -155,6 +157,6 @@ final class SocketConnection: Sendable {
             problem.nextStep = "Retry in a moment."
         }
         let message = problem.isInternal ? Secrets.shared.redacting(problem.detail) : problem.detail
-        return ["code": .string(problem.code), "message": .string(message), "nextStep": .string(problem.nextStep)]
+        return API.Socket.Failure(code: problem.code, message: message, nextStep: problem.nextStep)
     }
 }

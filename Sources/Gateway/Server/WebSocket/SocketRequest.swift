@@ -11,10 +11,6 @@ struct SocketEvent: Sendable {
     var name: String
     var cursor: String?
     var data: JSONValue
-
-    var members: [JSONValue.Member] {
-        [("event", .string(name))] + (cursor.map { [("cursor", .string($0))] } ?? []) + [("data", data)]
-    }
 }
 
 /// Produces the events of a stream, and returns when the stream has ended.
@@ -23,36 +19,22 @@ typealias SocketStream = @Sendable (_ send: @escaping @Sendable (SocketEvent) as
 /// One request of a WebSocket client.
 struct SocketRequest {
     enum Outcome {
-        case result(JSONValue)
+        case result(any APIValue)
         /// A result that is followed by events.
-        case stream(JSONValue, SocketStream)
+        case stream(any APIValue, SocketStream)
         /// The request asks to stop the stream with this id.
         case unfollow(String)
     }
 
     private enum Kind: String, CaseIterable {
         case followNotifications, followWorkflow, followConversation, unfollow, send, start, cancel, decide, markRead
-
-        /// The members that a request may have besides `type` and `id`.
-        var members: [String] {
-            switch self {
-            case .followNotifications: ["after", "group"]
-            case .followWorkflow: ["workflowId", "after"]
-            case .followConversation: ["conversationId", "agent", "after", "reasoning"]
-            case .unfollow: ["stream"]
-            case .send: ["conversationId", "agent", "text", "attachments", "message", "ifBusy"]
-            case .start: ["workflow", "input", "idempotencyKey"]
-            case .cancel: ["workflowId"]
-            case .decide: ["approvalId", "decision", "resolution", "note", "edited", "idempotencyKey"]
-            case .markRead: ["sequences", "through", "group"]
-            }
-        }
     }
 
     private static let pollTimeout = Duration.seconds(30)
 
     private let kind: Kind
-    private let body: [String: JSONValue]
+    /// The request without its `type` and `id`.
+    private let fields: JSONValue
     private let user: GatewayUser
 
     /// Parses a message as a JSON object.
@@ -65,98 +47,116 @@ struct SocketRequest {
         return members
     }
 
-    /// - Throws: ``Problem`` for an unknown type or member.
+    /// - Throws: ``Problem`` for an unknown type.
     init(_ members: [String: JSONValue], user: GatewayUser) throws(Problem) {
         guard let kind = members["type"]?.stringValue.flatMap(Kind.init) else {
             throw Problem.invalid(
                 "The request's \"type\" is missing or unknown.",
                 "Use one of: \(Kind.allCases.map(\.rawValue).joined(separator: ", ")).")
         }
-        if let unknown = members.keys.sorted().first(where: { !(kind.members + ["type", "id"]).contains($0) }) {
-            throw Problem.invalid(
-                "The member \"\(unknown.prefix(100))\" is unknown.",
-                "A \(kind.rawValue) request can have: \(kind.members.joined(separator: ", ")).")
-        }
         self.kind = kind
-        body = members
         self.user = user
+        fields = .object(members.filter { $0.key != "type" && $0.key != "id" })
     }
 
     func perform() async throws -> Outcome {
         switch kind {
-        case .followNotifications: return try await followNotifications()
-        case .followWorkflow: return try await followWorkflow()
-        case .followConversation: return try await followConversation()
-        case .unfollow: return .unfollow(try required("stream"))
-        case .send: return .result(try await send())
-        case .start:
-            let id = try await user.startWorkflow(
-                required("workflow"), input: body["input"] ?? [:], idempotencyKey: body.text("idempotencyKey"))
-            return .result(["workflowId": .string(id)])
-        case .cancel:
-            return .result(["status": .string(try await user.cancelWorkflow(required("workflowId")).rawValue)])
-        case .decide:
-            try await user.decide(
-                approval: required("approvalId"), ActionEndpoint.approval(body),
-                idempotencyKey: body.text("idempotencyKey"))
-            return .result([:])
-        case .markRead: return .result(["unread": .integer(try await session().markRead(body))])
+        case .followNotifications: try await followNotifications(decode())
+        case .followWorkflow: try await followWorkflow(decode())
+        case .followConversation: try await followConversation(decode())
+        case .unfollow: .unfollow(try decode(API.Socket.Unfollow.self).stream)
+        case .send: .result(try await send(decode()))
+        case .start: .result(try await start(decode()))
+        case .cancel: .result(try await cancel(decode()))
+        case .decide: .result(try await decide(decode()))
+        case .markRead: .result(try await markRead(decode()))
         }
     }
 
-    private func send() async throws -> JSONValue {
-        let attachments = try ConversationEndpoint.attachments(body["attachments"] ?? [])
-        let text = try body.text("text") ?? ""
+    private func decode<Body: APIRequest>(_: Body.Type = Body.self) throws(Problem) -> Body {
+        do {
+            return try Body(body: fields)
+        } catch {
+            throw .invalid(error.description, error.nextStep ?? "Check the fields of a \(kind.rawValue) request.")
+        }
+    }
+
+    // MARK: Commands
+
+    private func send(_ request: API.Socket.Send) async throws -> API.Socket.ConversationResult {
+        let attachments = (request.attachments ?? []).map(Attachment.init(requested:))
+        let text = request.text ?? ""
         guard !text.isEmpty || !attachments.isEmpty else {
             throw Problem.invalid("The message is empty.", "Add \"text\" or \"attachments\".")
         }
-        let ifBusy = try ConversationEndpoint.busyPolicy(body)
-        let message = try body.text("message") ?? Hexadecimal.random(byteCount: 16)
+        let message = request.message ?? Hexadecimal.random(byteCount: 16)
         guard (1...100).contains(message.utf8.count) else {
             throw Problem.invalid("\"message\" is not a valid message id.", "Use 1 to 100 bytes.")
         }
-        let conversation = try await user.conversation(required("conversationId"), with: required("agent"))
+        let conversation = try await user.conversation(request.conversationId, with: request.agent)
         var stored: [Attachment] = []
         for attachment in attachments {
             let blobs = user.calls.cluster.blobs(of: conversation.id)
             stored.append(try await blobs.store(attachment, salt: user.caller.ownerID ?? ""))
         }
-        try await conversation.post(text, attachments: stored, messageID: message, ifBusy: ifBusy)
-        return ["conversationId": .string(conversation.id), "message": .string(message)]
+        try await conversation.post(text, attachments: stored, messageID: message, ifBusy: request.ifBusy ?? .queue)
+        return API.Socket.ConversationResult(conversationId: conversation.id, message: message)
+    }
+
+    private func start(_ request: API.Socket.Start) async throws -> API.Socket.WorkflowResult {
+        let id = try await user.startWorkflow(
+            request.workflow, input: request.input ?? [:], idempotencyKey: request.idempotencyKey)
+        return API.Socket.WorkflowResult(workflowId: id)
+    }
+
+    private func cancel(_ request: API.Socket.Cancel) async throws -> API.Socket.CancelResult {
+        API.Socket.CancelResult(status: API.Workflow.Status(try await user.cancelWorkflow(request.workflowId)))
+    }
+
+    private func decide(_ request: API.Socket.Decide) async throws -> API.Empty {
+        let decision = API.DecisionRequest(
+            decision: request.decision, resolution: request.resolution, note: request.note, edited: request.edited)
+        try await user.decide(approval: request.approvalId, Approval(decision), idempotencyKey: request.idempotencyKey)
+        return API.Empty()
+    }
+
+    private func markRead(_ request: API.Socket.MarkRead) async throws -> API.UnreadCount {
+        try await session(of: request.group).markRead(
+            API.MarkReadRequest(sequences: request.sequences, through: request.through))
     }
 
     // MARK: Streams
 
-    private func followNotifications() async throws -> Outcome {
-        let session = try session()
-        let start = try position()
+    private func followNotifications(_ request: API.Socket.FollowNotifications) async throws -> Outcome {
+        let session = try session(of: request.group)
+        let start = try position(request.after)
         // This read makes an invalid cursor fail the request instead of the stream.
         _ = try await session.notifications(after: start, limit: 1)
-        return .stream([:]) { send in
+        return .stream(API.Empty()) { send in
             var cursor = start
             while true {
                 let page = try await retryingOutages {
                     try await session.notifications(after: cursor, waitingUpTo: SocketRequest.pollTimeout)
                 }
                 if page.missedCount > 0 {
-                    let data: JSONValue = ["count": .integer(page.missedCount)]
-                    try await send(SocketEvent(name: "missed", cursor: "\(cursor + page.missedCount)", data: data))
+                    let missed = API.EncodedEvent(API.Socket.MissedEvent(count: page.missedCount))
+                    try await send(SocketEvent(event: missed, cursor: "\(cursor + page.missedCount)"))
                 }
                 for entry in page.entries {
-                    try await send(SocketEvent(name: "notification", cursor: "\(entry.sequence)", data: entry.json))
+                    let notification = API.EncodedEvent(API.Notification(entry))
+                    try await send(SocketEvent(event: notification, cursor: "\(entry.sequence)"))
                 }
                 cursor = page.cursor
             }
         }
     }
 
-    private func followWorkflow() async throws -> Outcome {
-        let id = try user.key(toRead: required("workflowId"))
-        let start = try body.text("after")
+    private func followWorkflow(_ request: API.Socket.FollowWorkflow) async throws -> Outcome {
+        let id = try user.key(toRead: request.workflowId)
         let calls = user.calls
         _ = try await calls.status(of: id, timeout: .seconds(10))
-        return .stream(["workflowId": .string(id)]) { send in
-            var cursor = start
+        return .stream(API.Socket.WorkflowResult(workflowId: id)) { send in
+            var cursor = request.after
             while true {
                 let reply = try await retryingOutages {
                     try await calls.events(of: id, after: cursor, timeout: SocketRequest.pollTimeout)
@@ -170,64 +170,61 @@ struct SocketRequest {
         }
     }
 
-    private func followConversation() async throws -> Outcome {
-        let name = try required("conversationId")
-        let start = try position()
-        let includesReasoning = try body.boolean("reasoning") ?? false
+    private func followConversation(_ request: API.Socket.FollowConversation) async throws -> Outcome {
+        let start = try position(request.after)
         let id =
-            if let agent = try body.text("agent") {
-                try await user.conversation(name, with: agent).id
+            if let agent = request.agent {
+                try await user.conversation(request.conversationId, with: agent).id
             } else {
-                try user.key(toRead: name)
+                try user.key(toRead: request.conversationId)
             }
         let follower = try await ConversationFollower(
-            id, from: start, includesReasoning: includesReasoning, cluster: user.calls.cluster)
-        return .stream(["conversationId": .string(id)]) { send in
+            id, from: start, includesReasoning: request.reasoning ?? false, cluster: user.calls.cluster)
+        return .stream(API.Socket.ConversationResult(conversationId: id)) { send in
             try await follower.run { try await send(SocketEvent($0)) }
         }
     }
 
-    // MARK: Members
+    // MARK: Fields
 
-    private func session() throws -> UserSession {
+    private func session(of group: String?) throws -> UserSession {
         try user.admit(GatewayUser.readingScopes)
-        return try user.session(ofGroup: body.text("group"))
+        return try user.session(ofGroup: group)
     }
 
-    private func required(_ name: String) throws(Problem) -> String {
-        guard let text = try body.text(name), !text.isEmpty else {
-            throw Problem.invalid("\"\(name)\" is missing or empty.", "A \(kind.rawValue) request needs it.")
+    /// Returns the cursor of a stream whose cursors are numbers, or 0 if there is none.
+    private func position(_ cursor: StringOr<Int>?) throws(Problem) -> Int {
+        switch cursor {
+        case nil: return 0
+        case .other(let number): return number
+        case .string(let text):
+            guard let number = Int(text) else {
+                throw Problem.invalid("\"after\" is not a valid cursor.", "Send the cursor of the last received event.")
+            }
+            return number
         }
-        return text
-    }
-
-    /// Returns the cursor in `after` for a stream whose cursors are numbers, or 0 if there is none.
-    private func position() throws(Problem) -> Int {
-        if let number = body["after"]?.integerValue { return number }
-        guard let position = Int(try body.text("after") ?? "0") else {
-            throw Problem.invalid("\"after\" is not a valid cursor.", "Send the cursor of the last received event.")
-        }
-        return position
     }
 }
 
 extension SocketEvent {
+    fileprivate init(event: API.EncodedEvent, cursor: String?) {
+        self.init(name: event.name, cursor: cursor, data: event.data)
+    }
+
     fileprivate init(_ event: ConversationFollower.Event) {
         switch event {
-        case .message(let message, let details): self.init(name: "message", data: message.json, details)
-        case .failure(let error, let details):
-            self.init(name: "failure", data: ConversationEndpoint.Update(failure: error).data, details)
-        case .transient(let event):
-            let update = ConversationEndpoint.update(event)
-            self.init(name: update.name, data: update.data)
+        case .message(let message, let details): self.init(API.Message(message), details)
+        case .failure(let error, let details): self.init(API.FailureEvent(error), details)
+        case .transient(let event): self.init(event: event.encoded, cursor: nil)
         }
     }
 
-    private init(name: String, data: JSONValue, _ details: ConversationFollower.Details) {
-        self.init(name: name, cursor: "\(details.position)", data: data)
-        if let id = details.messageID { self.data.set("message", .string(id)) }
-        if let id = details.memberWorkflowID { self.data.set("workflowId", .string(id)) }
-        self.data.set("replyTo", details.replyTo.map(JSONValue.string))
-        self.data.set("usage", details.usage?.members)
+    private init(_ event: some APIEvent, _ details: ConversationFollower.Details) {
+        self.init(event: API.EncodedEvent(event), cursor: "\(details.position)")
+        let added = API.Socket.MessageDetails(
+            message: details.messageID, workflowId: details.memberWorkflowID, replyTo: details.replyTo,
+            usage: details.usage.map(API.Usage.init(_:)))
+        guard case .object(let fields) = added.json else { return }
+        for (name, value) in fields { data.set(name, value) }
     }
 }

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Foundation
 import OrchestraCore
+import OrchestraGateway
 import OrchestraGrains
 import OrchestraHTTPClient
 import OrchestraMembershipNetwork
@@ -38,7 +39,7 @@ struct ClusterMembersCommand: AsyncParsableCommand {
     }
 
     private func text(of members: ClusterMembers) -> String {
-        view.json ? String(decoding: members.json, as: UTF8.self) : MemberTableText(members).description
+        view.json ? members.json.jsonText : MemberTableText(members).description
     }
 }
 
@@ -60,7 +61,7 @@ struct ClusterPlacementCommand: AsyncParsableCommand {
         try await view.show("placement") { json in
             let placement = try ClusterPlacement(json: json)
             return view.json
-                ? String(decoding: placement.json, as: UTF8.self) : PlacementTableText(placement).description
+                ? placement.json.jsonText : PlacementTableText(placement).description
         }
     }
 }

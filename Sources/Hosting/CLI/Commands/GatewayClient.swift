@@ -21,20 +21,15 @@ struct GatewayClient: Sendable {
 
     /// A workflow's state, as last reported by a gateway.
     struct WorkflowResponse: Sendable {
-        var workflowID: String
-        var status: String
-        var output: String?
-        var error: String?
-        /// The workflow's custom status, which describes its progress.
-        var customStatus: String?
-        /// The names of the steps that are waiting for approval.
-        var pendingApprovals: [String]
-        /// The IDs of the child workflows that the workflow is waiting for.
-        var children: [String]
+        var workflow: API.Workflow
         /// The unmodified response body.
         var json: String
 
-        var isFinal: Bool { ["completed", "failed", "cancelled"].contains(status) }
+        var workflowID: String { workflow.workflowId }
+        var status: API.Workflow.Status { workflow.status }
+        var isFinal: Bool { [.completed, .failed, .cancelled].contains(status) }
+        var output: String? { workflow.result.map { $0.output.stringValue ?? $0.output.jsonText } }
+        var waitingSteps: [API.Step] { (workflow.steps ?? []).filter { $0.status == .waiting } }
     }
 
     /// Starts a workflow and waits until it finishes.
@@ -53,12 +48,14 @@ struct GatewayClient: Sendable {
         var reported: Set<String> = []
         while !answer.isFinal {
             // A suspended workflow can be resumed at any time, so keep polling at a slower rate.
-            if answer.status == "suspended" { try await Task.sleep(for: retryDelay * 4) }
+            if answer.status == .suspended { try await Task.sleep(for: retryDelay * 4) }
             let next = try await poll(answer.workflowID, progress: progress)
             if next.status != answer.status {
                 progress("\(next.workflowID) \(next.status) after \((ContinuousClock.now - start).secondsText)")
             }
-            if let status = next.customStatus, status != answer.customStatus, !next.isFinal { progress(status) }
+            if let status = next.workflow.customStatus, status != answer.workflow.customStatus, !next.isFinal {
+                progress(status)
+            }
             for line in await blockers(of: next) where reported.insert(line).inserted { progress(line) }
             answer = next
         }
@@ -68,13 +65,13 @@ struct GatewayClient: Sendable {
     /// Describes the errors and pending approvals that block a workflow or its child workflows.
     private func blockers(of answer: WorkflowResponse) async -> [String] {
         guard !answer.isFinal else { return [] }
-        var lines = answer.error.map { ["\(answer.workflowID): \($0)"] } ?? []
-        lines += answer.pendingApprovals.map { step in
+        var lines = answer.workflow.error.map { ["\(answer.workflowID): \($0)"] } ?? []
+        lines += answer.waitingSteps.filter { $0.approval != nil }.map(\.name).map { step in
             "Step \"\(step)\" is waiting for approval. Use the web UI, or run "
                 + "`\(programName) workflow approve \(answer.workflowID.shellQuoted) \(step.shellQuoted)`"
         }
         // Check only the first few children. There can be thousands, and most are blocked for the same reason.
-        for child in answer.children.prefix(3) {
+        for child in answer.waitingSteps.compactMap(\.workflowId).prefix(3) {
             let outcome = await attemptAll { HTTPRequest(url: "\($0)/v1/workflows/\(child.percentEncoded())") }
             if case .success(let answer) = outcome { lines += await blockers(of: answer) }
         }
@@ -84,9 +81,7 @@ struct GatewayClient: Sendable {
     private func trigger(
         workflow: String, input: JSONValue, idempotencyKey: String, id: String?, progress: (String) -> Void
     ) async throws -> WorkflowResponse {
-        var members: [JSONValue.Member] = [("workflow", .string(workflow)), ("input", input)]
-        if let id { members.append(("id", .string(id))) }
-        let body = JSONValue.object(members).jsonBytes
+        let body = API.StartRequest(workflow: workflow, input: input, id: id).json.jsonBytes
         let headers = [
             (name: "content-type", value: "application/json"), (name: "idempotency-key", value: idempotencyKey),
         ]
@@ -181,35 +176,21 @@ struct GatewayClient: Sendable {
     }
 
     private static func answer(from response: HTTPResponse) -> Outcome {
-        guard let body = try? JSONValue(parsing: response.body), let id = body["workflowId"]?.stringValue,
-            let status = body["status"]?.stringValue
-        else {
+        guard let workflow = try? API.Workflow(json: response.body) else {
             return .rejected(
                 OrchestraError(
                     .unavailable,
                     "The response is not from an Orchestra gateway (HTTP \(response.status)): \(excerpt(response))",
                     nextStep: "Check the address that you passed to --gateway."))
         }
-        let output = body["result"]?["output"]
-        let waiting = (body["steps"]?.arrayValue ?? []).filter { $0["status"] == "waiting" }
-        return .success(
-            WorkflowResponse(
-                workflowID: id, status: status, output: output.map { $0.stringValue ?? $0.jsonText },
-                error: body["error"]?.stringValue, customStatus: body["customStatus"]?.stringValue,
-                pendingApprovals: waiting.filter { $0["kind"] == "approval" }.compactMap { $0["name"]?.stringValue },
-                children: waiting.compactMap { $0["workflowId"]?.stringValue },
-                json: String(decoding: response.body, as: UTF8.self).trimmingCharacters(in: .whitespacesAndNewlines)))
+        let text = String(decoding: response.body, as: UTF8.self).trimmingCharacters(in: .whitespacesAndNewlines)
+        return .success(WorkflowResponse(workflow: workflow, json: text))
     }
 
     /// Converts a problem document to an error. For any other body, the error contains an excerpt.
     private static func problem(from response: HTTPResponse) -> OrchestraError {
-        struct Problem: Decodable {
-            var title: String?
-            var detail: String?
-            var nextStep: String?
-        }
-        let problem = try? JSONDecoder().decode(Problem.self, from: Data(response.body))
-        let message = problem?.detail ?? problem?.title ?? excerpt(response)
+        let problem = try? API.Problem(json: response.body)
+        let message = problem?.detail ?? excerpt(response)
         return OrchestraError(
             response.status >= 500 ? .unavailable : .invalidArgument,
             "The gateway rejected the request (HTTP \(response.status)): \(message)", nextStep: problem?.nextStep)

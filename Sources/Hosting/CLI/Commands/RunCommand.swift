@@ -3,6 +3,7 @@ import Foundation
 import OrchestraCore
 import OrchestraHTTPClient
 import OrchestraNode
+import OrchestraWorkflows
 
 /// `orchestra run`: starts a workflow through a gateway and waits for its result.
 struct RunCommand: AsyncParsableCommand {
@@ -97,8 +98,9 @@ struct RunCommand: AsyncParsableCommand {
 
     private func finish(_ response: GatewayClient.WorkflowResponse) throws {
         if json { Console.print(response.json) }
-        guard response.status == "completed" else {
-            Console.printError("error: Workflow \(response.status): \(response.error ?? "No reason was given.")")
+        guard response.status == .completed else {
+            Console.printError(
+                "error: Workflow \(response.status): \(response.workflow.error ?? "No reason was given.")")
             throw CommandFailure()
         }
         if !json { Console.print(response.output ?? "") }

@@ -1,4 +1,6 @@
 import Foundation
+import OrchestraCore
+import OrchestraGateway
 import OrchestraMembershipNetwork
 import OrchestraNode
 
@@ -11,7 +13,7 @@ struct MemberTableText: CustomStringConvertible {
         let rows = list.members.map { member in
             [
                 member.id, member.role ?? "-", member.address ?? "-", member.status, "\(member.incarnation)",
-                member.since.formatted(.iso8601), member.version ?? "-",
+                Date(member.since).formatted(.iso8601), member.version ?? "-",
                 member.load.map { "\(Int($0) * 100 / 255) %" } ?? "-", member.weight.map { "\($0)" } ?? "-",
             ]
         }

@@ -9,6 +9,7 @@ import OrchestraGateway
 import OrchestraGrains
 import OrchestraHTTPClient
 import OrchestraKafka
+import OrchestraMembershipNetwork
 import OrchestraSessions
 import OrchestraSilo
 import OrchestraTLS
@@ -71,8 +72,8 @@ extension Node {
             configuration,
             producer: producer, codec: context.makeCodec(http: http), calls: silos,
             workflows: application.workflows, siloUnavailableReason: { silos.unavailableReason },
-            members: membership.members,
-            placement: { try await silos.placement().json }, metricsPage: context.metricsPage,
+            members: { try await membership.service.members() },
+            placement: { try await silos.placement() }, metricsPage: context.metricsPage,
             logger: context.logger("gateway"))
         return Node(
             name: context.nodeID, client: client,

@@ -12,7 +12,7 @@ struct NodeMembership: Sendable {
 
     /// Produces the response body of `GET /v1/cluster/members`.
     var members: @Sendable () async throws -> [UInt8] {
-        { [service] in try await service.members().json }
+        { [service] in try await service.members().json.jsonBytes }
     }
 }
 

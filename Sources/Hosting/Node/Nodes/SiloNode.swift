@@ -104,7 +104,7 @@ extension Node {
                 }
                 return await silo.isReady
             },
-            placement: { try await silos.placement(own: silo.partitionReports).json })
+            placement: { try await silos.placement(own: silo.partitionReports).json.jsonBytes })
         let client = OrchestraClient(
             handler: RetryingCallHandler(silo: silo), blobStore: configuration.blobStore)
         workflows.blobs.connect(client)

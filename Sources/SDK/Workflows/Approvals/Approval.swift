@@ -184,13 +184,4 @@ public struct PastDecision: Codable, Sendable, Hashable {
         }
         return decisions
     }
-
-    var json: JSONValue {
-        [
-            "id": .string(id), "step": .string(step), "title": .string(title), "details": .string(details),
-            "decision": decision.isApproved ? "approve" : "reject", "decidedBy": .string(decision.decidedBy),
-            "note": .string(decision.note), "edited": .string(decision.edited), "timedOut": .bool(decision.isTimedOut),
-            "decidedAt": .time(decidedAt), "resolution": .string(decision.resolution?.rawValue),
-        ]
-    }
 }

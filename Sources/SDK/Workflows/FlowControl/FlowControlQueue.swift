@@ -15,14 +15,6 @@ public struct FlowControlQueue: Codable, Sendable, Hashable {
     public var waiting: [String]
     /// The number of waiting workflows.
     public var waitingCount: Int
-
-    /// The HTTP API's representation of the queue.
-    package var json: JSONValue {
-        [
-            "workflow": .string(workflow), "key": .string(key), "running": .array(running.map(JSONValue.string)),
-            "waiting": .array(waiting.map(JSONValue.string)), "waitingCount": .integer(waitingCount),
-        ]
-    }
 }
 
 /// One page of flow control queues.

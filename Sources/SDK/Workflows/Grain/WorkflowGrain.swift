@@ -173,7 +173,7 @@ public struct WorkflowGrain: Grain {
         QueryHandler(GetDocument.self, reading: .journal) { grain, query, context in
             let snapshot = try grain.snapshot(context, untilFinished: query.untilFinished)
             return JSONDocument(
-                WorkflowDocument(snapshot: snapshot, state: grain.storedState, journal: context.elements).json)
+                WorkflowDocument(snapshot: snapshot, state: grain.storedState, journal: context.elements).workflow.json)
         }
         QueryHandler(GetEvents.self, reading: .journal) { grain, query, context in
             let snapshot = try grain.snapshot(context, untilFinished: false)

@@ -44,14 +44,6 @@ public struct NotificationEvent: Codable, Sendable, Hashable {
     /// The details of the event.
     public var data: JSONValue { (try? JSONValue(parsing: encodedData)) ?? .null }
 
-    /// The representation in the HTTP API and in webhooks. It follows the payload structure of Standard Webhooks.
-    package var json: JSONValue {
-        [
-            "id": .string(id), "type": .string(topic), "timestamp": .time(timestamp), "title": .string(title),
-            "data": data,
-        ]
-    }
-
     package init(_ topic: BuiltInTopic, title: String, data: JSONValue, to audience: NotificationAudience) {
         self.topic = topic.rawValue
         self.title = title.truncated(toBytes: NotificationEvent.maximumTitleSize)

@@ -97,12 +97,6 @@ package struct JSONParser {
         }
     }
 
-    /// Reads a member's value that must be a string.
-    package mutating func string(of name: String) throws(JSONParseError) -> String {
-        guard peek == UInt8(ascii: "\"") else { throw fail("\"\(name)\" must be a string, not \(found)") }
-        return try string()
-    }
-
     /// Throws an error unless only whitespace remains.
     package mutating func end() throws(JSONParseError) {
         skipSpace()

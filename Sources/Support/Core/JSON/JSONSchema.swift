@@ -71,6 +71,8 @@ final class SampleNotes {
     private var names: [String] = []
     /// The index of the case being decoded and the number of cases, if the value is an enum with associated values.
     private var cases: (index: Int, count: Int)?
+    /// The keywords that the constraints of a request add to the schema.
+    private var keywords: [JSONValue.Member] = []
 
     /// Records the schema of a scalar value.
     func note(scalar: JSONValue) { if case .unknown = kind { kind = .scalar(scalar) } }
@@ -130,14 +132,28 @@ final class SampleNotes {
         return entry
     }
 
+    /// Adds the constraints of a request to the schemas of its members.
+    func apply(_ constraints: [FieldConstraint]) {
+        for constraint in constraints {
+            let notes = member(constraint.field, isRequired: false)
+            for rule in constraint.rules {
+                if case .notNull = rule { notes.canBeNull = false }
+                notes.keywords += rule.keywords(forType: notes.valueSchema["type"])
+            }
+        }
+    }
+
     var schema: JSONValue {
-        guard canBeNull, case .object(let members) = valueSchema else { return valueSchema }
+        var schema = valueSchema
+        for (name, value) in keywords { schema.set(name, value) }
+        guard canBeNull, case .object(let members) = schema else { return schema }
         return .object(
             members.map { name, value in
                 switch name {
                 case "type": (name, .array([value, "null"]))
                 case "enum": (name, .array((value.arrayValue ?? []) + [.null]))
                 case "anyOf": (name, .array((value.arrayValue ?? []) + [["type": "null"]]))
+                case "$ref": ("anyOf", [["$ref": value], ["type": "null"]])
                 default: (name, value)
                 }
             })

@@ -6,6 +6,8 @@ struct SampleDecoder: Decoder {
     /// The sample that is returned for every string.
     var text = ""
     var depth = 0
+    /// The components that nested types are added to, or `nil` to describe them in place.
+    var components: SchemaComponents?
 
     var codingPath: [any CodingKey] { [] }
     var userInfo: [CodingUserInfoKey: Any] { [:] }
@@ -36,6 +38,12 @@ struct SampleDecoder: Decoder {
 
     /// Returns a sample value of the type, or `nil` if the type rejects every sample.
     func sample<Value: Decodable>(_ type: Value.Type) -> Value? {
+        guard let components else { return sampleInline(type) }
+        return components.sample(type, with: self)
+    }
+
+    /// Returns a sample value, and describes the type itself in place even if there are components.
+    func sampleInline<Value: Decodable>(_ type: Value.Type) -> Value? {
         if let cases = type as? any CaseIterable.Type, let (values, first) = SampleDecoder.values(of: cases) {
             notes.note(values: values)
             return first as? Value
@@ -75,7 +83,7 @@ struct SampleDecoder: Decoder {
     ///
     /// This relies on the memory layout: cases are numbered from 0 in a single byte, and the first unused number
     /// represents `nil`.
-    fileprivate static func cases<Case>(of type: Case.Type) -> [Case] {
+    static func cases<Case>(of type: Case.Type) -> [Case] {
         guard MemoryLayout<Case>.size <= 1, MemoryLayout<Case?>.size == 1 else { return [] }
         let count = withUnsafeBytes(of: nil as Case?) { $0[0] }
         return (0..<count).map { byte in
@@ -104,7 +112,7 @@ struct SampleDecoder: Decoder {
     }
 
     fileprivate func below(_ notes: SampleNotes) -> SampleDecoder {
-        SampleDecoder(notes: notes, text: text, depth: depth + 1)
+        SampleDecoder(notes: notes, text: text, depth: depth + 1, components: components)
     }
 
     fileprivate func decode<Value: Decodable>(_ type: Value.Type, _ notes: SampleNotes) throws -> Value {

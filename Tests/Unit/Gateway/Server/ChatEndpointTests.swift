@@ -7,8 +7,12 @@ import Testing
 
 /// Tests how OpenAI-compatible requests are parsed and how the response text is assembled.
 @Suite struct ChatEndpointTests {
+    private func parse(_ body: JSONValue) throws(Problem) -> CompletionRequest {
+        try ChatCompletionsAPI.request(from: RequestBodies.decode(API.ChatCompletionRequest.self, from: body.jsonBytes))
+    }
+
     @Test func usesLastMessageAsInput() throws {
-        let question = try ChatCompletionsAPI.request(from: [
+        let question = try parse([
             "model": "desk", "stream": true, "temperature": 0.5, "tools": [["type": "function"]],
             "messages": [
                 ["role": "system", "content": "Be brief."], ["role": "user", "content": "Hello"],
@@ -41,9 +45,17 @@ import Testing
     ])
     func rejectsUnsupportedRequests(_ body: String, _ reason: String) throws {
         let body = try JSONValue(parsing: Array(body.utf8))
-        let problem = #expect(throws: Problem.self) { try ChatCompletionsAPI.request(from: body) }
+        let problem = #expect(throws: Problem.self) { try parse(body) }
         #expect(problem?.detail.contains(reason) == true)
         #expect(problem?.nextStep != nil)
+    }
+
+    @Test func dropsToolResultsOfAnyForm() throws {
+        let request = try parse([
+            "model": "desk",
+            "messages": [["role": "tool", "content": ["a": 1]], ["role": "user", "content": "Hello"]],
+        ])
+        #expect(request.messages == [.user("Hello")])
     }
 
     @Test func joinsTextAcrossToolCalls() {

@@ -100,7 +100,7 @@ final class ScriptedCluster: StartEventSink, GrainCallHandler {
                 return Result { () throws(OrchestraError) in
                     let payload =
                         request.method == GetDocument.name
-                        ? entry.snapshot.json.jsonBytes[...] : try MessageCoding.encode(entry.snapshot)
+                        ? API.Workflow(entry.snapshot).json.jsonBytes[...] : try MessageCoding.encode(entry.snapshot)
                     return GrainCallReply(version: entry.version, payload: payload)
                 }
             }
@@ -132,7 +132,7 @@ final class ScriptedCluster: StartEventSink, GrainCallHandler {
         of entry: (snapshot: WorkflowSnapshot, version: UInt64), after place: String
     ) -> Result<GrainCallReply, OrchestraError>? {
         guard place != "\(entry.version)" else { return nil }
-        let event = GetEvents.Event(id: "\(entry.version)", name: "status", data: entry.snapshot.json)
+        let event = GetEvents.Event(id: "\(entry.version)", API.Workflow(entry.snapshot))
         return Result { () throws(OrchestraError) in
             let reply = GetEvents.Reply(events: [event], isLast: entry.snapshot.isFinished)
             return GrainCallReply(version: entry.version, payload: try MessageCoding.encode(reply))

@@ -67,7 +67,7 @@ import Testing
             let syntax = try await trigger(port, "{\"workflow\":\"summarize\",\n\"input\":oops}")
             #expect(syntax.member("line") == "2" && syntax.member("column") == "9" && syntax.member("byte") == "33")
             let field = try await trigger(port, #"{"workflow":"summarize","text":"x"}"#)
-            #expect(field.text.contains("unknown field \\\"text\\\""))
+            #expect(field.text.contains("\\\"text\\\" is unknown"))
             let workflow = try await trigger(port, #"{"workflow":"nonsense","input":"x"}"#)
             #expect(workflow.text.contains("review, summarize"))
             let bytes = try await post(port, Array(#"{"workflow":"summarize","input":""#.utf8) + [0xC3, 0x28])

@@ -314,10 +314,10 @@ import Testing
             // streamed.
             for (path, body, fragment) in [
                 ("/v1/workflows/l/resume", #"{"to":"x"}"#, #"\"to\" is unknown"#),
-                ("/v1/workflows/l/resume", "[]", "The body is an array, not an object"),
+                ("/v1/workflows/l/resume", "[]", "The body must be an object, not an array"),
                 ("/v1/conversations/c", #"{"agent":"a","text":"b","mesage":"1"}"#, #"\"mesage\" is unknown"#),
-                ("/v1/conversations/c", #"{"agent":"a","text":"b","message":1}"#, #"\"message\" is a number"#),
-                ("/v1/chat/completions", #"{"model":"a","stream":"true"}"#, #"\"stream\" is a string"#),
+                ("/v1/conversations/c", #"{"agent":"a","text":"b","message":1}"#, #"\"message\" must be a string"#),
+                ("/v1/chat/completions", #"{"model":"a","messages":[{}],"stream":"true"}"#, #"\"stream\" must be"#),
             ] {
                 let answer = try await post(port: port, path: path, body: body)
                 #expect(answer.status == 400 && answer.text.contains(fragment), "\(path) \(body): \(answer.text)")

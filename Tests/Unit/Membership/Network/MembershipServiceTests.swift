@@ -35,7 +35,8 @@ struct MembershipServiceTests {
         #expect(list.joined && list.node == "node-4" && list.cluster == "test")
         #expect(list.members.allSatisfy { $0.version == "1.2.3" && $0.status == "alive" && $0.role == "silo" })
         #expect(list.members[0].address == "\(try await nodes[0].address())")
-        #expect(try ClusterMembers(json: list.json).members.map(\.generation) == list.members.map(\.generation))
+        #expect(
+            try ClusterMembers(json: list.json.jsonBytes).members.map(\.generation) == list.members.map(\.generation))
         #expect(nodes[0].log.contains("Member joined", "member=node-3", "role=silo"))
         for node in nodes { try await node.stop() }
     }

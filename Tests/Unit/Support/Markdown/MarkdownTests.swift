@@ -17,7 +17,9 @@ import Testing
         ("```js\n<b>\n```", "pre(<b>\n)"),
         ("[a](https://example.com)", "p(a<https://example.com>(a))"),
     ])
-    func parsesCommonElements(text: String, expected: String) { #expect(outline(Markdown.parse(text)) == expected) }
+    func parsesCommonElements(text: String, expected: String) {
+        #expect(outline(Markdown.parse(text).json) == expected)
+    }
 
     @Test(arguments: [
         ("<script>alert(1)</script>", "p(<script>alert(1)</script>\n)"),
@@ -27,7 +29,9 @@ import Testing
         ("[a](data:text/html,x) [b](//example.com) [c](/v1/me)", "p(span(a) span(b) span(c))"),
         ("![cat](https://example.com/cat.png)", "p(a<https://example.com/cat.png>(Image: cat))"),
     ])
-    func neutralizesActiveContent(text: String, expected: String) { #expect(outline(Markdown.parse(text)) == expected) }
+    func neutralizesActiveContent(text: String, expected: String) {
+        #expect(outline(Markdown.parse(text).json) == expected)
+    }
 
     @Test func returnsLargeAndDeeplyNestedTextUnparsed() {
         for text in [String(repeating: "*a* ", count: 10_000), String(repeating: ">", count: 5_000) + "a"] {
@@ -38,12 +42,12 @@ import Testing
     @Test func doesNotExpandAWideTableWithShortRows() {
         let header = String(repeating: "a|", count: 2_000) + "\n" + String(repeating: "-|", count: 2_000) + "\n"
         let text = header + String(repeating: "x\n", count: 5_000)
-        #expect(Markdown.parse(text).jsonBytes.count < 10 * text.utf8.count)
+        #expect(Markdown.parse(text).json.jsonBytes.count < 10 * text.utf8.count)
     }
 
     @Test func doesNotRepeatALongURLForEachReference() {
         let text =
             "[a]: http://" + String(repeating: "x", count: 1_990) + "\n\n" + String(repeating: "[][a]", count: 6_000)
-        #expect(Markdown.parse(text).jsonBytes.count < 10 * text.utf8.count)
+        #expect(Markdown.parse(text).json.jsonBytes.count < 10 * text.utf8.count)
     }
 }

@@ -1,6 +1,7 @@
 import Orchestra
 import OrchestraCore
 import OrchestraHTTPClient
+import OrchestraWorkflows
 import Synchronization
 import Testing
 
@@ -52,7 +53,7 @@ import Testing
             _ status: String, id: String = "w", steps: String = "[]", error: String = "null"
         ) -> HTTPResponse {
             let body =
-                #"{"workflowId":"\#(id)","status":"\#(status)","steps":\#(steps),"result":{"output":"done"},"error":\#(error)}"#
+                #"{"workflowId":"\#(id)","status":"\#(status)","steps":\#(steps),"result":{"output":"done","functions":[]},"error":\#(error)}"#
             return HTTPResponse(head: HTTPResponseHead(status: 200, headers: []), body: Array(body.utf8))
         }
     }
@@ -81,8 +82,21 @@ import Testing
         #expect(lines.last?.hasPrefix("w completed after ") == true)
     }
 
+    /// Returns a list with one waiting step, which has the given fields.
+    private func waitingStep(_ fields: String) -> String {
+        #"[{\#(fields),"target":"","status":"waiting","attempts":0,"queuedAt":"2027-01-04T08:00:00Z"}]"#
+    }
+
+    private func problem(_ status: Int, detail: String, nextStep: String? = nil) -> HTTPResponse {
+        let body: JSONValue = [
+            "type": "", "title": "", "status": .integer(status), "code": "", "detail": .string(detail), "instance": "",
+            "nextStep": .string(nextStep),
+        ]
+        return HTTPResponse(head: HTTPResponseHead(status: status, headers: []), body: body.jsonBytes)
+    }
+
     @Test func reportsPendingApprovalOnce() async throws {
-        let steps = #"[{"name":"the draft","kind":"approval","status":"waiting"}]"#
+        let steps = waitingStep(#""name":"the draft","kind":"approval","approval":"w/0""#)
         let cluster = Cluster(
             gateways: ["http://a:1"], responses: ["http://a:1": Cluster.answer("running", steps: steps)])
         let (_, lines) = try await run(cluster) { line in
@@ -95,7 +109,7 @@ import Testing
 
     /// An unavailable model must not look like a hang, even if it affects only a child workflow.
     @Test func reportsErrorOfChildWorkflow() async throws {
-        let steps = #"[{"name":"answer","kind":"workflow","status":"waiting","workflowId":"w.0"}]"#
+        let steps = waitingStep(#""name":"answer","kind":"workflow","workflowId":"w.0""#)
         let cluster = Cluster(
             gateways: ["http://a:1"],
             responses: [
@@ -122,13 +136,12 @@ import Testing
 
     @Test(arguments: [429, 502, 503, 504])
     func retriesTransientHTTPErrors(status: Int) async throws {
-        let failure = HTTPResponse(
-            head: HTTPResponseHead(status: status, headers: []), body: Array(#"{"detail":"so it is"}"#.utf8))
+        let failure = problem(status, detail: "so it is")
         let cluster = Cluster(gateways: ["http://a:1"], responses: ["http://a:1": failure])
         let (answer, lines) = try await run(cluster) { _ in
             cluster.state.withLock { $0.responses = ["http://a:1": Cluster.answer("completed")] }
         }
-        #expect(answer.status == "completed")
+        #expect(answer.status == .completed)
         #expect(lines.first == "The gateway rejected the request (HTTP \(status)): so it is (retrying)")
     }
 
@@ -136,7 +149,7 @@ import Testing
         let cluster = Cluster(
             gateways: ["http://a:1", "http://a:2"], responses: ["http://a:2": Cluster.answer("completed")])
         let (answer, lines) = try await run(cluster)
-        #expect(answer.status == "completed")
+        #expect(answer.status == .completed)
         #expect(lines == ["w completed"])
     }
 
@@ -149,9 +162,7 @@ import Testing
     }
 
     @Test func rejectionIncludesNextStep() async throws {
-        let rejection = HTTPResponse(
-            head: HTTPResponseHead(status: 422, headers: []),
-            body: Array(#"{"detail":"no workflow is named \"x\"","nextStep":"take y"}"#.utf8))
+        let rejection = problem(422, detail: #"no workflow is named "x""#, nextStep: "take y")
         let cluster = Cluster(gateways: ["http://a:1"], responses: ["http://a:1": rejection])
         let error = await #expect(throws: OrchestraError.self) { _ = try await run(cluster) }
         #expect(

@@ -6,14 +6,16 @@ import Testing
 @testable import OrchestraGateway
 @testable import OrchestraWorkflows
 
-@Suite struct TriggerRequestTests {
-    private func parse(_ json: String) throws(JSONParseError) -> TriggerRequest {
-        try TriggerRequest(json: Array(json.utf8))
+@Suite struct StartRequestTests {
+    private func parse(_ json: some Collection<UInt8>) throws(Problem) -> API.StartRequest {
+        try RequestBodies.decode(API.StartRequest.self, from: json)
     }
 
-    private func problem(_ json: [UInt8]) -> JSONParseError? {
-        do throws(JSONParseError) {
-            _ = try TriggerRequest(json: json)
+    private func parse(_ json: String) throws(Problem) -> API.StartRequest { try parse(json.utf8) }
+
+    private func problem(_ json: [UInt8]) -> Problem? {
+        do throws(Problem) {
+            _ = try parse(json)
             return nil
         } catch {
             return error
@@ -33,13 +35,13 @@ import Testing
     func parsesValidJSON(json: String, input: String) throws {
         let request = try parse(json)
         #expect(request.workflow == "w")
-        #expect(!request.input.isJSON && Array(request.input.text.utf8) == Array(input.utf8))
+        #expect(request.input.stringValue.map { Array($0.utf8) } == Array(input.utf8))
     }
 
     @Test(arguments: ["3", "null", #"{"topic":"tea","words":[1,2.5]}"#, "[]", "true"])
     func otherValuesStayJSON(input: String) throws {
         let request = try parse(#"{"id":"a/b","workflow":"w","input": \#(input) }"#)
-        #expect(request.input == Payload(text: input, isJSON: true))
+        #expect(Payload(request.input) == Payload(text: input, isJSON: true))
         #expect(request.id == "a/b")
     }
 
@@ -49,24 +51,23 @@ import Testing
         let precise = try parse(#"{"workflow":"w","input":"","startAt":"2027-01-04T08:00:00.250Z"}"#)
         #expect(precise.startAt == Timestamp(millisecondsSinceEpoch: 1_799_049_600_250))
         #expect(
-            problem(Array(#"{"workflow":"w","input":"","startAt":"monday"}"#.utf8))?.reason.contains("startAt") == true)
+            problem(Array(#"{"workflow":"w","input":"","startAt":"monday"}"#.utf8))?.detail.contains("startAt") == true)
     }
 
     @Test(
         arguments: [
-            ("", "empty", 1, 1), ("   ", "empty", 1, 4),
-            ("[]", "expected an object", 1, 1), ("null", "expected an object", 1, 1), ("\"x\"", "not a string", 1, 1),
+            ("   ", "the end of the text", 1, 4),
             ("{", "name in quotes", 1, 2), (#"{"workflow""#, "\":\"", 1, 12),
-            (#"{"workflow":"#, "not the end of the text", 1, 13),
+            (#"{"workflow":"#, "the end of the text", 1, 13),
             (#"{"workflow":"w" "input":"i"}"#, "\",\" or \"}\"", 1, 17),
             (#"{"workflow":"w","input":"i",}"#, "name in quotes", 1, 29),
             (#"{"workflow":"w","input":"i"} x"#, "nothing after the value", 1, 30),
-            (#"{"workflow":"w","input":3,"id":3}"#, "\"id\" must be a string, not a number", 1, 32),
+            (#"{"workflow":"w","input":3,"id":3}"#, "\"id\" must be a string, not a number", 1, 27),
             (#"{"workflow":"w","input":nil}"#, "expected", 1, 25),
-            (#"{"workflow":["w"],"input":"i"}"#, "must be a string, not an array", 1, 13),
-            (#"{"workflow":true,"input":"i"}"#, "must be a string, not a boolean", 1, 13),
-            (#"{"workflow":{},"input":"i"}"#, "must be a string, not an object", 1, 13),
-            ("{\"workflow\":\"w\",\n  \"inputs\":\"i\"}", "unknown field \"inputs\"", 2, 3),
+            (#"{"workflow":["w"],"input":"i"}"#, "must be a string, not an array", 1, 2),
+            (#"{"workflow":true,"input":"i"}"#, "must be a string, not a boolean", 1, 2),
+            (#"{"workflow":{},"input":"i"}"#, "must be a string, not an object", 1, 2),
+            ("{\"workflow\":\"w\",\n  \"inputs\":\"i\"}", "\"inputs\" is unknown", 2, 3),
             (#"{"workflow":"w","workflow":"w"}"#, "given twice", 1, 17),
             ("{\"workflow\":\"w\",\"input\":\"a\nb\"}", "control character", 1, 27),
             (#"{"workflow":"w","input":"unterminated"#, "does not end", 1, 25),
@@ -79,23 +80,29 @@ import Testing
     func reportsParseErrorWithPosition(json: String, reason: String, line: Int, column: Int) throws {
         let found = problem(Array(json.utf8))
         let problem = try #require(found, "\(json) was accepted")
-        #expect(problem.reason.contains(reason), "\(problem.reason)")
+        #expect(problem.detail.contains(reason), "\(problem.detail)")
         let place = try #require(problem.place)
-        #expect((place.line, place.column) == (line, column), "\(problem.description)")
+        #expect((place.line, place.column) == (line, column), "\(problem.detail)")
     }
 
-    @Test(arguments: [("{}", "workflow"), (#"{"workflow":"w"}"#, "input"), (#"{"input":"i"}"#, "workflow")])
+    @Test(arguments: ["[]", "null", "\"x\""]) func rejectsOtherValuesThanObjects(json: String) {
+        #expect(problem(Array(json.utf8))?.detail.contains("must be an object") == true)
+    }
+
+    @Test(arguments: [
+        ("", "workflow"), ("{}", "workflow"), (#"{"workflow":"w"}"#, "input"), (#"{"input":"i"}"#, "workflow"),
+    ])
     func namesMissingFields(json: String, field: String) {
-        #expect(problem(Array(json.utf8))?.reason.contains("\"\(field)\" is missing") == true)
+        #expect(problem(Array(json.utf8))?.detail.contains("\"\(field)\" is missing") == true)
     }
 
     @Test func rejectsInvalidUTF8WithByteOffset() throws {
         let head = Array(#"{"workflow":"w","input":"é"#.utf8)
         let found = problem(head + [0xFF, 0xFE] + Array("\"}".utf8))
         let problem = try #require(found)
-        #expect(problem.reason.contains("UTF-8"))
+        #expect(problem.detail.contains("UTF-8"))
         #expect(problem.place?.byte == head.count)
-        #expect(self.problem(head + [0xED, 0xA0, 0x80] + Array("\"}".utf8))?.reason.contains("UTF-8") == true)
+        #expect(self.problem(head + [0xED, 0xA0, 0x80] + Array("\"}".utf8))?.detail.contains("UTF-8") == true)
     }
 
     /// Each of 30,000 mutated bodies is either parsed or rejected. A parsed body must survive an encoding round trip.
@@ -116,16 +123,9 @@ import Testing
                 }
                 if bytes.isEmpty { bytes = [0x7B] }
             }
-            guard let request = try? TriggerRequest(json: bytes) else { continue }
+            guard let request = try? parse(bytes) else { continue }
             read += 1
-            let again = JSONValue.object([
-                ("workflow", .string(request.workflow)),
-                (
-                    "input",
-                    request.input.isJSON ? try JSONValue(parsing: request.input.text.utf8) : .string(request.input.text)
-                ),
-            ]).jsonBytes
-            let second = try TriggerRequest(json: again)
+            let second = try parse(request.json.jsonBytes)
             #expect(second == request, "seed \(seed)")
         }
         #expect(read > 1000, "seed \(seed): hardly any mutation was readable")
