@@ -60,6 +60,7 @@ class TestOutcomes(ClusterCase):
         assert "The van went silent." in pending["error"]
         path = "/v1/approvals/" + urllib.parse.quote(pending["id"], safe="")
         assert request(self.cluster.gateway, "POST", path, {"resolution": "maybe"}).status == 400
+        assert request(self.cluster.gateway, "POST", path, {"decision": "approve", "edited": "{}"}).status == 400
         assert self.cluster.post(path, {"resolution": resolution})["resolution"] == resolution
         assert (self.outcomes(resolution), self.runs(resolution)) == ([outcome], runs)
 
