@@ -60,7 +60,8 @@ struct GatewayAPI: Sendable {
 
     /// Adds the OpenAPI document. It describes the endpoints that have been added so far.
     func addDescription(to routes: inout Routes) {
-        let document = OpenAPIDocument(routes: routes.known, version: version, isOpen: routes.access.isOpen)
+        let document = OpenAPIDocument(
+            routes: routes.known, workflows: workflows, version: version, isOpen: routes.access.isOpen)
         // Few gateways are ever asked for the document, so it is derived on the first request.
         let text = Mutex<[UInt8]?>(nil)
         routes.get("/openapi.json", Endpoint("openapi")) { _, _ in

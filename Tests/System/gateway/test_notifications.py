@@ -424,11 +424,13 @@ class TestExtension(ChannelCase):
             )
 
     def test_routes_are_in_the_openapi_document(self):
-        paths = request(self.cluster.gateway, "GET", "/openapi.json")[1]["paths"]
+        document = request(self.cluster.gateway, "GET", "/openapi.json")[1]
+        paths = document["paths"]
         assert {"/v1/me", "/v1/groups/{group}/notifications", "/sample/hooks/slack"} <= set(paths)
         operation = paths["/sample/tallies/{key}"]["post"]
         assert [parameter["name"] for parameter in operation["parameters"]] == ["key"]
         schema = operation["requestBody"]["content"]["application/json"]["schema"]
+        schema = document["components"]["schemas"][schema["$ref"].rpartition("/")[2]]
         assert schema["properties"]["amount"]["type"] == "integer"
 
     def test_incoming_webhooks_are_verified_and_deduplicated(self):

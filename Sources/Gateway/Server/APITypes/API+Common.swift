@@ -48,6 +48,14 @@ extension API {
         var error: OpenAIError?
     }
 
+    /// The fields of one event in a stream.
+    struct ServerSentEvent: APIValue {
+        var id: String?
+        var event: String?
+        /// The event's JSON.
+        var data: String?
+    }
+
     /// A stored blob.
     struct Blob: APIValue {
         var id: String

@@ -1,10 +1,13 @@
 import HTTPTypes
 import Hummingbird
 import OrchestraCore
+import OrchestraWorkflows
 
 /// The OpenAPI document of a routing table. Its schemas are derived from the types of the handlers.
 struct OpenAPIDocument: Sendable {
     let routes: [Routes.Known]
+    /// The workflows that callers can start.
+    let workflows: [WorkflowFunction]
     /// The program's version.
     let version: String
     /// Whether credentials are optional.
@@ -29,10 +32,27 @@ struct OpenAPIDocument: Sendable {
             ],
             "paths": .object(paths),
             "components": [
-                "schemas": components.schemas,
+                "schemas": addingWorkflowInputs(to: components.schemas),
                 "securitySchemes": ["key": ["type": "http", "scheme": "bearer"]],
             ],
         ]
+    }
+
+    /// Adds the input schema of each workflow to the schema of a start request.
+    ///
+    /// The schemas are a condition, which validators check and client generators ignore. A generator would drop the whole
+    /// operation if it could not translate the input of one workflow.
+    private func addingWorkflowInputs(to schemas: JSONValue) -> JSONValue {
+        guard var request = schemas["StartRequest"] else { return schemas }
+        let alternatives: [JSONValue] = workflows.map { workflow in
+            let input = workflow.soleString == nil ? workflow.schema : ["anyOf": [["type": "string"], workflow.schema]]
+            return ["properties": ["workflow": ["const": .string(workflow.name)], "input": input]]
+        }
+        request.set("if", ["required": ["workflow"]])
+        request.set("then", ["anyOf": .array(alternatives)])
+        var result = schemas
+        result.set("StartRequest", request)
+        return result
     }
 
     private func operation(of endpoint: Endpoint, at path: String, _ components: SchemaComponents) -> JSONValue {
@@ -94,7 +114,9 @@ extension Endpoint.Content {
         case .events(let types):
             // OpenAPI 3.1 cannot describe the events of a stream, so an extension lists them.
             let events: [JSONValue] = types.map { ["event": .string($0.eventName), "data": components.schema(of: $0)] }
-            return [("text/event-stream", ["schema": ["type": "string"], "x-events": .array(events)])]
+            // Some tools apply the schema to the whole stream, and others to each event.
+            let schema: JSONValue = ["anyOf": [["type": "string"], components.schema(of: API.ServerSentEvent.self)]]
+            return [("text/event-stream", ["schema": schema, "x-events": .array(events)])]
         }
     }
 }
