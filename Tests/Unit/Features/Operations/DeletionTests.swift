@@ -245,7 +245,7 @@ func failure(of body: () async throws -> Any) async -> OrchestraError.Code? {
         _ = try await say("hello", as: ada, in: "chat")
         // A deletion that has started would end before the clock moves, so this one starts later.
         let deletion = try await cluster.client.start(
-            BatchOperation(.user("ada")), id: "~acme~batch-1", at: cluster.now + .hours(1))
+            BatchOperation(.user(name: "ada")), id: "~acme~batch-1", at: cluster.now + .hours(1))
         try await cluster.advance(by: .seconds(1))
         #expect(try await boss.startBatch(.cancel(), on: WorkflowFilter()).result().applied == 1)
         #expect(try await deletion.result().skipped == 0)
