@@ -9,7 +9,7 @@ public import OrchestraWorkflows
 ///     grains: [Stock.self], workflows: [AnswerMail.self], agents: [triage, desk], including: [billing])
 /// ```
 ///
-/// The same value runs as a command-line program (`OrchestraApplication`), as nodes inside your own program
+/// An application runs as a command-line program (`OrchestraApplication`), as nodes inside your own program
 /// (`Application.standalone(_:)`), and in a `TestCluster`. All of them add Orchestra's built-in features, such as
 /// conversations and memory, which are values of this type too.
 public struct Application: Sendable {

@@ -10,7 +10,7 @@ import ServiceContextModule
 package struct TaskHandler: Sendable {
     typealias Operation = @Sendable (AgentContext) async throws -> TaskOutput
 
-    /// What a handler was made from.
+    /// The kind of definition from which a handler was created.
     package enum Source: Sendable {
         case activity
         case functionAgent

@@ -54,6 +54,7 @@ struct EffectRun {
                 // The person has not seen this run, so their answer does not say what became of it.
                 return try await reconcile(UnclearRun(id: run, isOld: isOld), resolution: resolution)
             case .underway:
+                // Another run has the reservation. The record counts these polls to decide on a takeover.
                 try await Task.sleep(for: pollInterval)
             case .erased:
                 throw ToolError("The \(effect.action) of \(effect.subject) was already done. Its details were deleted.")
@@ -135,6 +136,7 @@ struct EffectRun {
             group.addTask { try await call.run(context) }
             group.addTask {
                 while true {
+                    // The periodic renewal shows waiting runs that this worker is alive.
                     try await Task.sleep(for: EffectRun.renewalInterval)
                     // Another run takes over if this process is paused or disconnected for too long.
                     guard let status = try? await reserve(), status != .begin else { continue }

@@ -2,7 +2,7 @@ import OrchestraCore
 import OrchestraKernel
 import OrchestraModels
 
-/// What a conversation must do for one tool call. A worker makes the plan, because only workers know the agent's tools.
+/// The plan for one tool call in a conversation. A worker makes it, because only workers know the agent's tools.
 struct ToolPlan: Codable, Sendable {
     enum Action: Codable, Sendable {
         /// A worker runs the tool.

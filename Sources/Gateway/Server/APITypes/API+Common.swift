@@ -44,7 +44,7 @@ extension API {
         var workflows: [String]?
         /// The reasons why the gateway is not ready.
         var missing: [String]?
-        /// The same error in the form that OpenAI's clients read.
+        /// A copy of the error in the form that OpenAI's clients read.
         var error: OpenAIError?
     }
 

@@ -67,7 +67,7 @@ extension API {
         var outcome: ToolOutcome?
     }
 
-    /// What a middleware has decided.
+    /// The decision of a middleware.
     struct MiddlewareVerdict: APIValue {
         var middleware: String
         var stage: Middleware.Stage

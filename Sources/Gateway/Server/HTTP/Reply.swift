@@ -2,7 +2,7 @@ import HTTPTypes
 import Hummingbird
 import OrchestraCore
 
-/// What a handler returns. Its type describes the response in the OpenAPI document.
+/// The return value of a handler. Its type describes the response in the OpenAPI document.
 protocol EndpointResult: Sendable {
     /// The kinds of body that the response can have.
     static var contents: [Endpoint.Content] { get }

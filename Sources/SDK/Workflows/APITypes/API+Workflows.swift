@@ -104,7 +104,7 @@ extension API {
         }
 
         package var name: String
-        /// What the step waits for, such as `activity`, `approval` or `workflow`.
+        /// The kind of step, such as `activity`, `approval` or `workflow`.
         var kind: String
         var target: String
         package var status: Status

@@ -2,7 +2,7 @@
 package struct FieldError: Error, Sendable, CustomStringConvertible {
     /// The path of the field, such as `documents[0].name`. It is empty for the whole document.
     package var path: String
-    /// What is wrong, as the end of a sentence about the field.
+    /// The problem, as the end of a sentence about the field.
     package var reason: String
     /// Advice on how to correct the field, if there is any besides the reason.
     package var nextStep: String?
