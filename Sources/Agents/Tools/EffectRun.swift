@@ -21,7 +21,7 @@ struct EffectRun {
     var pollInterval = Duration.milliseconds(500)
     /// The unique id of this run. The task id is not enough, because two workers can have the same task after a
     /// rebalance.
-    let runner = UUID().uuidString
+    let id = UUID().uuidString
     /// Whether this run repeats one whose outcome is unknown.
     var isRepetition = false
 
@@ -109,7 +109,7 @@ struct EffectRun {
             throw error
         } catch {
             guard !Task.isCancelled else { throw error }
-            return try await reconcile(UnclearRun(id: runner, failure: error))
+            return try await reconcile(UnclearRun(id: id, failure: error))
         }
         // This is outside the `do` block, because the effect was applied even if settling fails.
         return .ended(result: try await settle(appliedWith: output))
@@ -152,7 +152,7 @@ struct EffectRun {
 
     /// Asks the tool whether a run took effect, and then completes, retries or reports an unknown outcome.
     private func reconcile(_ run: UnclearRun, resolution: ToolTask.Resolution? = nil) async throws -> ToolTask.Reply {
-        if run.id != runner { charge?.keepForEarlierRun() }
+        if run.id != id { charge?.keepForEarlierRun() }
         switch try await askTool() {
         case .applied(let output):
             return try await recordApplied(output)
@@ -210,7 +210,7 @@ struct EffectRun {
     {
         try await record.send(
             EffectRecord.Reserve(
-                runner: runner, arguments: call.arguments, runWithoutEffect: runWithoutEffect,
+                runner: id, arguments: call.arguments, runWithoutEffect: runWithoutEffect,
                 user: context.caller.ownerID,
                 conversation: context.task.conversationID))
     }
@@ -246,7 +246,7 @@ struct EffectRun {
     }
 
     private func settle(_ outcome: EffectRecord.Outcome) async throws {
-        let settle = EffectRecord.Settle(runner: runner, end: outcome, notifications: context.notifications.take())
+        let settle = EffectRecord.Settle(runner: id, end: outcome, notifications: context.notifications.take())
         // Settle the budget first, because the next run of this effect has the same reservation id.
         await charge?.settle(outcome)
         _ = try await record.send(settle, timeout: .seconds(30))

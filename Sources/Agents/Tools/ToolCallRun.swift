@@ -30,6 +30,8 @@ struct ToolCallRun {
     private let firstStep: String
     /// The call, with the arguments as middleware and approvers have changed them.
     private var call: ToolCall
+    /// The requirements under which people have approved the current arguments.
+    private var approvals: [ApprovalRequirement] = []
 
     init(conversation: Conversation, call: ToolCall, plan: ToolPlan, step: String, context: WorkflowContext) {
         self.conversation = conversation
@@ -57,14 +59,20 @@ struct ToolCallRun {
                 return try await review(answer)
             case .execute(let execution):
                 if let approval = execution.approval { call.arguments = approval.arguments }
-                let plannedArguments = call.arguments
                 if let replacement = try await reviewCall(before: firstStep) { return replacement }
-                let result = try await execute(execution, plannedArguments: plannedArguments)
+                let result = try await execute(execution)
                 return try await review(result)
             }
         } catch let error as OrchestraError {
             return .failed(error.message)
         }
+    }
+
+    /// Changes the arguments. Approvals of the earlier arguments no longer count.
+    private mutating func changeArguments(to arguments: String) {
+        guard !arguments.hasSameBytes(as: call.arguments) else { return }
+        call.arguments = arguments
+        approvals = []
     }
 
     // MARK: Middleware
@@ -76,7 +84,7 @@ struct ToolCallRun {
             ReviewTask(stage: .toolCall, subject: MiddlewareSubject(call: call)), name: step, authorizes: step,
             of: conversation, context)
         decisions += review.decisions
-        call.arguments = review.subject.call.arguments
+        changeArguments(to: review.subject.call.arguments)
         switch review.verdict {
         case .proceed: return nil
         case .respond(let text): return .succeeded(MessageContent(text))
@@ -124,16 +132,13 @@ struct ToolCallRun {
 
     /// Sends tasks to a worker until the call has ended.
     ///
-    /// - Parameter plannedArguments: The arguments for which the plan was made. For other arguments, only the worker
-    ///   knows the policy.
-    private mutating func execute(_ execution: ToolPlan.Execution, plannedArguments: String) async throws -> ToolResult
-    {
-        var task = ToolTask(
-            name: call.name, callID: "\(execution.plannedBy)/\(firstStep)", arguments: call.arguments,
-            origin: conversation.origin)
-        var pendingApproval = call.arguments == plannedArguments ? execution.approval : nil
-        var plannedArguments = plannedArguments
+    /// The plan only saves round trips. If the arguments or the tool have changed since then, the worker replies with
+    /// the approval or the kind of policy that applies, instead of running the call.
+    private mutating func execute(_ execution: ToolPlan.Execution) async throws -> ToolResult {
+        var pendingApproval = execution.approval.flatMap { $0.arguments.hasSameBytes(as: call.arguments) ? $0 : nil }
         var approvalCount = 0
+        var kind = execution.kind
+        var resolution: ToolTask.Resolution?
         var step = firstStep
         while true {
             if let approval = pendingApproval.take() {
@@ -141,64 +146,58 @@ struct ToolCallRun {
                 guard approvalCount <= MiddlewareReview.maximumApprovalRequests else {
                     return .rejected("The approvers did not agree on the arguments.")
                 }
-                if let replacement = try await request(approval, for: &task, before: step) { return replacement }
+                if let replacement = try await request(approval, before: step) { return replacement }
             }
-            // Other arguments may have a stricter policy. A failed lookup must still not wait for an operator.
-            let stricterKind: ToolPolicy.Kind = execution.kind == .readOnly ? .idempotent : .once
-            let kind = task.arguments == plannedArguments ? execution.kind : stricterKind
-            switch try await send(task, to: execution.handler, kind: kind, step: step) {
+            let task = ToolTask(
+                name: call.name, callID: "\(execution.plannedBy)/\(firstStep)", arguments: call.arguments,
+                plannedKind: kind, approvals: approvals, resolution: resolution, origin: conversation.origin)
+            switch try await send(task, to: execution.handler, step: step) {
             case .ended(let result, let notifications):
                 if !notifications.isEmpty { try await context.publish(notifications, step: "notifications of \(step)") }
                 return result
             case .needsApproval(let approval):
-                // The text that the approver sees must be the text that runs.
-                if task.arguments == plannedArguments { plannedArguments = approval.arguments }
+                // The text that the approver sees must be the text that runs. It is the canonical form of the same
+                // call, so the earlier approvals still count.
                 call.arguments = approval.arguments
-                task.adoptCanonicalArguments(of: approval)
                 pendingApproval = approval
+            case .stricterThanPlanned(let actualKind):
+                kind = actualKind
             case .paused:
-                try await context.waitUntilResumed(task.name, step: "pause of \(step)")
+                try await context.waitUntilResumed(call.name, step: "pause of \(step)")
             case .unknown(let run, let error):
                 // The requester sees the error, so it passes through the same middleware as a result.
                 let shown = try await review(
                     ToolResult(outcome: .unknown, content: "\(error)"), named: "the error of \(step)")
-                let answer = try await requestResolution(of: task, error: shown.content.text, step: step)
+                let answer = try await requestResolution(error: shown.content.text, step: step)
                 guard let choice = answer.resolution else { return .unknown("No operator resolved it in time.") }
-                task.resolution = ToolTask.Resolution(choice: choice, run: run, note: answer.note)
+                resolution = ToolTask.Resolution(choice: choice, run: run, note: answer.note)
             }
             step += ", again"
         }
     }
 
-    /// Waits for an approval and adds it to the task.
+    /// Waits for an approval and records it.
     ///
     /// - Returns: The call's result if the tool must not run.
-    private mutating func request(
-        _ approval: PendingApproval, for task: inout ToolTask, before step: String
-    ) async throws -> ToolResult? {
+    private mutating func request(_ approval: PendingApproval, before step: String) async throws -> ToolResult? {
         let requirement = approval.requirement
-        let question = "Allow \(conversation.activeAgent) to call \(task.name)?"
+        let question = "Allow \(conversation.activeAgent) to call \(call.name)?"
         let content = ApprovalContent(
             title: [question, requirement.reason].compactMap(\.self).joined(separator: " "),
-            details: approval.arguments, tool: "\(conversation.activeAgent)/\(task.name)")
+            details: approval.arguments, tool: "\(conversation.activeAgent)/\(call.name)")
         let answer = try await context.requestApproval(
             content, approvers: requirement.approvers, timeout: requirement.timeout, onTimeout: requirement.onTimeout,
             rule: requirement.rule, authorizes: step, step: "approval of \(step)")
         guard answer.isApproved else { return .rejected(answer.rejectionReason) }
-        call.arguments = answer.edited ?? call.arguments
-        task.setArguments(call.arguments)
-        task.approvals.append(requirement)
+        if let edited = answer.edited { changeArguments(to: edited) }
+        approvals.append(requirement)
         guard answer.edited != nil else { return nil }
         // An edit must not be a way around the middleware.
-        if let replacement = try await reviewCall(before: "\(step), edited") { return replacement }
-        task.setArguments(call.arguments)
-        return nil
+        return try await reviewCall(before: "\(step), edited")
     }
 
     /// Sends one task to a worker. If its step fails, a call with a side effect may still have taken effect.
-    private func send(
-        _ task: ToolTask, to handler: String?, kind: ToolPolicy.Kind, step: String
-    ) async throws -> ToolTask.Reply {
+    private func send(_ task: ToolTask, to handler: String?, step: String) async throws -> ToolTask.Reply {
         do {
             return try await conversation.execute(task, on: handler, step: step, context: context)
         } catch let error as OrchestraError where [.stepTimedOut, .agentFailed].contains(error.code) {
@@ -206,19 +205,19 @@ struct ToolCallRun {
             if let resolution = task.resolution, resolution.choice == .failed {
                 return .ended(result: resolution.failure)
             }
-            switch kind {
+            switch task.plannedKind {
             case .readOnly: return .ended(result: .failed(error.message))
             case .idempotent: return .ended(result: .unknown(error.message))
-            case .once: return .unknown(run: nil, error: error.message)
+            case .once, nil: return .unknown(run: nil, error: error.message)
             }
         }
     }
 
     /// Asks the group that last approved the call, or else the operators, what became of it.
-    private func requestResolution(of task: ToolTask, error: String, step: String) async throws -> Approval {
-        let requirement = task.approvals.last { $0.rule != .requesterOnly }
+    private func requestResolution(error: String, step: String) async throws -> Approval {
+        let requirement = approvals.last { $0.rule != .requesterOnly }
         var content = ApprovalContent(
-            title: "It is unknown whether this was done: \(task.name).", details: task.arguments)
+            title: "It is unknown whether this was done: \(call.name).", details: call.arguments)
         content.error = error.truncated(toBytes: 2_000)
         return try await context.requestApproval(
             content, approvers: requirement?.approvers ?? ToolCallRun.defaultResolvers,

@@ -93,7 +93,7 @@ public struct ToolPolicy: Sendable {
         return policy
     }
 
-    /// Returns the policy with an amount that counts against a budget. A call that exceeds the budget needs an approval.
+    /// Returns the policy with an amount that counts against a budget. A call that exceeds it needs an approval.
     ///
     /// ```swift
     /// .once("refund", subject: order)
@@ -102,8 +102,8 @@ public struct ToolPolicy: Sendable {
     ///
     /// - Parameters:
     ///   - amount: The amount that the call moves or costs. A negative amount counts as zero.
-    ///   - budget: The budget. Tools and agents that use the same name share it. A policy has at most one budget, and
-    ///     a second one stops the program.
+    ///   - budget: The budget. Tools and agents that use the same name share it. Only one budget is charged. If the
+    ///     policy already has another, every call counts as exceeding this one, and needs its approval.
     ///   - group: The group whose members may approve a call if the rest of the budget is less than its amount.
     ///   - timeout: The maximum time to wait for their decision.
     ///   - onTimeout: The action to take at the timeout. The default rejects the call.
@@ -112,13 +112,21 @@ public struct ToolPolicy: Sendable {
         _ amount: Money, from budget: Budget, overBudgetApprovers group: String, timeout: Duration,
         onTimeout: Escalation = .reject, allowsSelfApproval: Bool = false
     ) -> ToolPolicy {
-        precondition(spendingLimit == nil, "A tool policy can have only one budget.")
         var approval = ApprovalRequirement(
             approvers: group, timeout: timeout, onTimeout: onTimeout, allowsSelfApproval: allowsSelfApproval)
         approval.reason = "It exceeds the budget \(budget.name)."
         var policy = costing(amount)
-        policy.spendingLimit = SpendingLimit(budget: budget, approval: approval)
+        policy.add(SpendingLimit(budget: budget, approval: approval))
         return policy
+    }
+
+    private mutating func add(_ limit: SpendingLimit) {
+        guard let existing = spendingLimit else {
+            spendingLimit = limit
+            return
+        }
+        // Only one budget can be charged. To be safe, the call counts as exceeding the other one.
+        if limit.budget != existing.budget { approvals.append(limit.approval) }
     }
 
     // MARK: Adding approvals
@@ -168,17 +176,13 @@ extension ToolPolicy {
     /// Whether runs must coordinate through an ``EffectRecord``. Otherwise the journal of the call's step is enough.
     var needsRecord: Bool { kind == .once || identity != nil || spendingLimit != nil || !approvals.isEmpty }
 
-    /// Returns a policy that is as strict as both this one and another. If both have a subject, an amount or a budget,
-    /// this one's applies.
+    /// Returns a policy that is as strict as both this one and another. The larger amount applies. If both have a
+    /// subject or a budget, this one's applies.
     func combined(with other: ToolPolicy) -> ToolPolicy {
         var policy = ToolPolicy(kind: max(kind, other.kind), identity: identity ?? other.identity)
-        policy.amount = amount ?? other.amount
-        policy.spendingLimit = spendingLimit ?? other.spendingLimit
+        policy.amount = [amount, other.amount].compactMap(\.self).max()
         policy.approvals = approvals + other.approvals.filter { !approvals.contains($0) }
-        // Only one budget can be charged. To be safe, the call counts as exceeding the other one.
-        if let ignored = other.spendingLimit, ignored.budget != policy.spendingLimit?.budget {
-            policy.approvals.append(ignored.approval)
-        }
+        for case let limit? in [spendingLimit, other.spendingLimit] { policy.add(limit) }
         return policy
     }
 

@@ -19,6 +19,8 @@ struct ToolTask: ConversationTask {
         case unknown(run: String?, error: String)
         /// The call did not run, because its arguments need an approval that the task did not have.
         case needsApproval(approval: PendingApproval)
+        /// The call did not run, because its policy is of a stricter kind than the conversation expects.
+        case stricterThanPlanned(kind: ToolPolicy.Kind)
         /// The call did not run, because an operator has paused the tool.
         case paused
     }
@@ -38,57 +40,41 @@ struct ToolTask: ConversationTask {
     /// Identifies the call in all its attempts. It is the subject of an effect that has no other subject.
     var callID: String
     /// The arguments as the model wrote them, or as they were approved.
-    private(set) var arguments: String
+    var arguments: String
+    /// The kind of policy from which the conversation derives the call's outcome if this task fails. A call with a
+    /// stricter policy must not run. If it is `nil`, the call may have any policy.
+    var plannedKind: ToolPolicy.Kind?
     /// The requirements under which people have approved exactly these arguments.
     var approvals: [ApprovalRequirement] = []
     var resolution: Resolution?
     var origin: Origin?
 
-    init(name: String, callID: String, arguments: String, origin: Origin?) {
-        self.name = name
-        self.callID = callID
-        self.arguments = arguments
-        self.origin = origin
-    }
-
-    /// Changes the arguments. Approvals of the earlier arguments no longer count.
-    mutating func setArguments(_ new: String) {
-        guard !new.hasSameBytes(as: arguments) else { return }
-        arguments = new
-        approvals = []
-    }
-
-    /// Replaces the arguments with their canonical text. The call is the same, so its approvals still count.
-    mutating func adoptCanonicalArguments(of approval: PendingApproval) { arguments = approval.arguments }
-
     /// Checks the call against its policy, and runs it.
     func run(among tools: [AgentTool], context: AgentContext) async throws -> Reply {
-        if let resolution, resolution.choice == .happened, !tools.contains(where: { $0.name == name }) {
-            return .ended(result: .succeeded(resolution.confirmation))
+        let call: ExecutableCall
+        do throws(OrchestraError) {
+            call = try tools.named(name).decodeCall(arguments)
+        } catch {
+            if let result = resolution?.result { return .ended(result: result) }
+            // An earlier attempt may have run the call before a deployment removed or changed the tool. The task must
+            // then fail, so that the conversation derives the outcome from the planned policy.
+            guard error.code != .notFound, context.attempt == 1 else { throw error }
+            return .ended(result: .refused(error))
         }
-        // If the tool has been removed since the plan, an earlier attempt may have run it. The task must then fail, so
-        // that the conversation derives the outcome from the planned policy.
-        let tool = try tools.named(name)
-        // The same applies if a new version of the tool rejects the arguments of a retry.
-        if context.attempt > 1 { _ = try tool.decodeCall(arguments) }
+        // The policy is evaluated here, on the arguments that will run, regardless of the earlier plan.
+        if let missing = call.policy.approvals.first(where: { !isApproved($0) }) {
+            return .needsApproval(approval: PendingApproval(requirement: missing, arguments: call.arguments))
+        }
+        if let plannedKind, call.policy.kind > plannedKind { return .stricterThanPlanned(kind: call.policy.kind) }
+        let mayRunTool = resolution?.result == nil
+        if mayRunTool, try await context.isPaused(name) { return .paused }
+        if context.caller.user != nil {
+            context.kernel.logger.audit("tool", by: context.caller, workflow: context.workflowID, ["tool": "\(name)"])
+        }
         do {
-            var call = try tool.decodeCall(arguments)
-            // The policy is evaluated here, on the arguments that will run, regardless of the earlier plan.
-            if let missing = call.policy.approvals.first(where: { !isApproved($0) }) {
-                return .needsApproval(approval: PendingApproval(requirement: missing, arguments: call.arguments))
-            }
-            let mayRunTool = resolution == nil || resolution?.choice == .retry
-            if mayRunTool, try await context.isPaused(name) { return .paused }
-            if let hook = context.toolHook { call = hook.applied(to: call, of: name) }
-            if context.caller.user != nil {
-                context.kernel.logger.audit(
-                    "tool", by: context.caller, workflow: context.workflowID, ["tool": "\(name)"])
-            }
-            return try await execute(call, context: context)
-        } catch let error as ToolError {
-            return .ended(result: .failed(Secrets.shared.redacting(error.reason)))
-        } catch let error as OrchestraError where error.isDefiniteRejection {
-            return .ended(result: .failed(Secrets.shared.redacting(error.message)))
+            return try await execute(context.toolHook?.applied(to: call, of: name) ?? call, context: context)
+        } catch  where error.isRefusal {
+            return .ended(result: .refused(error))
         }
     }
 
@@ -120,13 +106,7 @@ struct ToolTask: ConversationTask {
     }
 
     private func runWithoutRecord(_ call: ExecutableCall, context: ToolContext) async throws -> Reply {
-        if let resolution {
-            switch resolution.choice {
-            case .happened: return .ended(result: .succeeded(resolution.confirmation))
-            case .failed: return .ended(result: resolution.failure)
-            case .retry: break
-            }
-        }
+        if let result = resolution?.result { return .ended(result: result) }
         do {
             let result = await context.result(with: try await call.run(context))
             return .ended(result: result, notifications: context.notifications.take())
@@ -142,10 +122,25 @@ extension ToolTask.Resolution {
     /// The result of a call that a person has found to have failed.
     var failure: ToolResult { .failed("An operator confirmed that the action failed\(noteSuffix)") }
 
+    /// The result of the call, or `nil` if it must run again.
+    var result: ToolResult? {
+        switch choice {
+        case .happened: .succeeded(confirmation)
+        case .failed: failure
+        case .retry: nil
+        }
+    }
+
     private var noteSuffix: String { note.map { ": \($0)" } ?? "." }
 }
 
 extension ToolResult {
+    /// Returns the result of a call that was refused before it had any effect.
+    fileprivate static func refused(_ error: any Error) -> ToolResult {
+        let reason = (error as? ToolError)?.reason ?? (error as? OrchestraError)?.message ?? "\(error)"
+        return .failed(Secrets.shared.redacting(reason))
+    }
+
     /// Returns the result of a call whose retry was refused. That says nothing about the attempt before it.
     static func retryRefused(_ error: any Error) -> ToolResult {
         .unknown(Secrets.shared.redacting("An attempt ended without a result, and the retry failed: \(error)"))

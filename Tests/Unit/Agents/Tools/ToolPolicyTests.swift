@@ -116,4 +116,27 @@ import Testing
         #expect(policy.kind == .once && policy.approvals.map(\.approvers) == ["a", "b"])
         #expect(policy.spendingLimit?.budget == budget && policy.effect(ofTool: "refund", call: "1")?.subject == "17")
     }
+
+    @Test func secondBudgetOfCombinedPoliciesNeedsItsApproval() {
+        func policy(charging name: String) -> ToolPolicy {
+            .oncePerCall.costing(
+                .units(1), from: Budget(name: name, limit: .units(10)), overBudgetApprovers: name, timeout: .hours(1))
+        }
+        #expect(policy(charging: "a").combined(with: policy(charging: "b")).approvals.map(\.approvers) == ["b"])
+        #expect(policy(charging: "a").combined(with: policy(charging: "a")).approvals.isEmpty)
+    }
+
+    @Test func secondBudgetOfOnePolicyNeedsItsApproval() {
+        let policy = ["a", "b"].reduce(ToolPolicy.oncePerCall) { policy, name in
+            policy.costing(
+                .units(1), from: Budget(name: name, limit: .units(10)), overBudgetApprovers: name, timeout: .hours(1))
+        }
+        #expect(policy.spendingLimit?.budget.name == "a" && policy.approvals.map(\.approvers) == ["b"])
+    }
+
+    @Test func combinedPolicyChargesTheLargerAmount() {
+        let charged = ToolPolicy.oncePerCall.costing(
+            .units(500), from: Budget(name: "a", limit: .units(10)), overBudgetApprovers: "a", timeout: .hours(1))
+        #expect(ToolPolicy.oncePerCall.costing(.cents(1)).combined(with: charged).amount == .units(500))
+    }
 }
