@@ -14,7 +14,7 @@ extension JSONValue {
     /// - Throws: ``OrchestraError`` with `invalidArgument` if the value's `encode(to:)` throws.
     package init(encoding value: some Encodable) throws(OrchestraError) {
         do {
-            self = try EncodingNode(value).value
+            self = try EncodingNode<APIFormat>(encoding: value).value
         } catch {
             throw OrchestraError(.invalidArgument, "\(type(of: value)) cannot be encoded as JSON.", cause: error)
         }
@@ -28,111 +28,28 @@ extension JSONValue {
         ] as [Any.Type]).map(ObjectIdentifier.init))
 }
 
-/// A type whose entries have no order, so they are sorted by name.
-private protocol UnorderedMembers {}
+private enum APIFormat: EncodingFormat {
+    static let null = JSONValue.null
 
-extension Dictionary: UnorderedMembers {}
-
-/// One JSON value under construction. It is its own encoder and its own single-value and unkeyed container.
-private final class EncodingNode: Encoder, SingleValueEncodingContainer, UnkeyedEncodingContainer {
-    private var scalar = JSONValue.null
-    private var elements: [EncodingNode]?
-    var members: [(name: String, node: EncodingNode)]?
-
-    var codingPath: [any CodingKey] { [] }
-    var userInfo: [CodingUserInfoKey: Any] { [:] }
-    var count: Int { elements?.count ?? 0 }
-
-    var value: JSONValue {
-        if let members { return .object(members.map { ($0.name, $0.node.value) }) }
-        if let elements { return .array(elements.map(\.value)) }
-        return scalar
+    static func scalar<Value: Encodable>(for value: Value) throws -> JSONValue? {
+        if Value.self == String.self { return .string(same(value, String.self)) }
+        if Value.self == Int.self { return .integer(same(value, Int.self)) }
+        if Value.self == Bool.self { return .bool(same(value, Bool.self)) }
+        if Value.self == Double.self { return .number(same(value, Double.self)) }
+        if Value.self == Timestamp.self { return .time(same(value, Timestamp.self)) }
+        if Value.self == JSONValue.self { return same(value, JSONValue.self) }
+        guard JSONValue.foundationScalars.contains(ObjectIdentifier(Value.self)) else { return .none }
+        if let integer = value as? any BinaryInteger { return .number(integer.description) }
+        return try JSONValue(parsing: MessageCoding.encode(value))
     }
 
-    init() {}
-
-    init(_ value: some Encodable) throws { try store(value) }
-
-    private func store<Value: Encodable>(_ value: Value) throws {
-        if Value.self == String.self {
-            scalar = .string(same(value, String.self))
-        } else if Value.self == Int.self {
-            scalar = .integer(same(value, Int.self))
-        } else if Value.self == Bool.self {
-            scalar = .bool(same(value, Bool.self))
-        } else if Value.self == Double.self {
-            scalar = .number(same(value, Double.self))
-        } else if Value.self == Timestamp.self {
-            scalar = .time(same(value, Timestamp.self))
-        } else if Value.self == JSONValue.self {
-            scalar = same(value, JSONValue.self)
-        } else if JSONValue.foundationScalars.contains(ObjectIdentifier(Value.self)) {
-            scalar = try JSONValue(parsing: MessageCoding.encode(value))
-        } else {
-            try value.encode(to: self)
-            if members != nil, Value.self is any UnorderedMembers.Type { members?.sort { $0.name < $1.name } }
-        }
-    }
-
-    func container<Key: CodingKey>(keyedBy type: Key.Type) -> KeyedEncodingContainer<Key> {
-        if members == nil { members = [] }
-        return KeyedEncodingContainer(EncodingObject(node: self))
-    }
-
-    func unkeyedContainer() -> any UnkeyedEncodingContainer {
-        if elements == nil { elements = [] }
-        return self
-    }
-
-    func singleValueContainer() -> any SingleValueEncodingContainer { self }
-
-    func encodeNil() { elements?.append(EncodingNode()) }
-
-    func encode(_ value: some Encodable) throws {
-        guard elements != nil else { return try store(value) }
-        let element = try EncodingNode(value)
-        elements?.append(element)
-    }
-
-    func nestedContainer<Key: CodingKey>(keyedBy type: Key.Type) -> KeyedEncodingContainer<Key> {
-        superEncoder().container(keyedBy: type)
-    }
-
-    func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer { superEncoder().unkeyedContainer() }
-
-    func superEncoder() -> any Encoder {
-        let element = EncodingNode()
-        elements?.append(element)
-        return element
-    }
+    static func sort(_ node: EncodingNode<APIFormat>, entryLength: Int) { node.members?.sort { $0.name < $1.name } }
 }
 
-private struct EncodingObject<Key: CodingKey>: KeyedEncodingContainerProtocol {
-    let node: EncodingNode
-
-    var codingPath: [any CodingKey] { [] }
-
-    @discardableResult
-    private func add(_ member: EncodingNode, named name: String) -> EncodingNode {
-        node.members?.append((name, member))
-        return member
+extension EncodingNode where Format == APIFormat {
+    fileprivate var value: JSONValue {
+        if let members { return .object(members.map { ($0.name, $0.node.value) }) }
+        if let elements { return .array(elements.map(\.value)) }
+        return scalar ?? .null
     }
-
-    func encodeNil(forKey key: Key) { add(EncodingNode(), named: key.stringValue) }
-    func encode(_ value: some Encodable, forKey key: Key) throws {
-        add(try EncodingNode(value), named: key.stringValue)
-    }
-
-    func nestedContainer<Nested: CodingKey>(keyedBy type: Nested.Type, forKey key: Key) -> KeyedEncodingContainer<
-        Nested
-    > {
-        superEncoder(forKey: key).container(keyedBy: type)
-    }
-
-    func nestedUnkeyedContainer(forKey key: Key) -> any UnkeyedEncodingContainer {
-        superEncoder(forKey: key).unkeyedContainer()
-    }
-
-    func superEncoder() -> any Encoder { add(EncodingNode(), named: "super") }
-    func superEncoder(forKey key: Key) -> any Encoder { add(EncodingNode(), named: key.stringValue) }
 }

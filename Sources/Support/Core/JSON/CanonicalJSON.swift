@@ -14,43 +14,27 @@ package enum CanonicalJSON {
     /// - Throws: ``OrchestraError`` with `invalidArgument` for a value that JSON cannot represent, such as NaN.
     package static func encode(_ value: some Encodable) throws(OrchestraError) -> Bytes {
         do {
-            return try Node(value).bytes
+            return try EncodingNode<Format>(encoding: value).bytes
         } catch {
             throw error as? OrchestraError
                 ?? OrchestraError(.invalidArgument, "\(type(of: value)) cannot be encoded as JSON.", cause: error)
         }
     }
 
-    /// One JSON value under construction. It is its own encoder and its own single-value and unkeyed container.
-    fileprivate final class Node: Encoder, SingleValueEncodingContainer, UnkeyedEncodingContainer {
-        var scalar: Bytes?
-        var elements: [Node]?
-        var members: [String: Node] = [:]
-
-        var codingPath: [any CodingKey] { [] }
-        var userInfo: [CodingUserInfoKey: Any] { [:] }
-        var count: Int { elements?.count ?? 0 }
-
-        init() {}
-
-        init<Value: Encodable>(_ value: Value) throws {
-            if let time = Node.time(value) {
-                scalar = try MessageCoding.encode(time)
-            } else if Node.scalarTypes.contains(ObjectIdentifier(Value.self)) {
-                scalar = try MessageCoding.encode(value)
-            } else {
-                try value.encode(to: self)
-                if let length = (Value.self as? any UnorderedCollection.Type)?.entryLength { sort(entryLength: length) }
-            }
-        }
+    fileprivate enum Format: EncodingFormat {
+        static let null = Bytes("null".utf8)
 
         private static let scalarTypes = Set(
             ([
                 String.self, Bool.self, Double.self, Float.self, Int.self, Int8.self, Int16.self, Int32.self,
-                Int64.self,
-                Int128.self, UInt.self, UInt8.self, UInt16.self, UInt32.self, UInt64.self, UInt128.self, Data.self,
-                URL.self, Decimal.self,
+                Int64.self, Int128.self, UInt.self, UInt8.self, UInt16.self, UInt32.self, UInt64.self, UInt128.self,
+                Data.self, URL.self, Decimal.self,
             ] as [Any.Type]).map(ObjectIdentifier.init))
+
+        static func scalar<Value: Encodable>(for value: Value) throws -> Bytes? {
+            if let time = time(value) { return try MessageCoding.encode(time) }
+            return scalarTypes.contains(ObjectIdentifier(Value.self)) ? try MessageCoding.encode(value) : nil
+        }
 
         private static func time<Value>(_ value: Value) -> String? {
             if Value.self == Date.self { return same(value, Date.self).rfc3339 }
@@ -59,117 +43,46 @@ package enum CanonicalJSON {
             return Timestamp.rfc3339Range.contains(instant) ? instant.rfc3339 : nil
         }
 
-        private func sort(entryLength: Int) {
-            guard let all = elements else { return }
+        static func sort(_ node: EncodingNode<Format>, entryLength: Int) {
+            // The members of every object are sorted when they are written.
+            guard let all = node.elements else { return }
             let entries = stride(from: 0, to: all.count, by: entryLength).map { start in
                 (order: all[start].bytes, nodes: all[start..<min(start + entryLength, all.count)])
             }
-            elements = entries.sorted { $0.order.lexicographicallyPrecedes($1.order) }.flatMap(\.nodes)
+            node.elements = entries.sorted { $0.order.lexicographicallyPrecedes($1.order) }.flatMap(\.nodes)
         }
+    }
+}
 
-        var bytes: Bytes {
-            var text: [UInt8] = []
-            write(to: &text)
-            return text[...]
-        }
+extension EncodingNode where Format == CanonicalJSON.Format {
+    fileprivate var bytes: Bytes {
+        var text: [UInt8] = []
+        write(to: &text)
+        return text[...]
+    }
 
-        private func write(to text: inout [UInt8]) {
-            if let scalar { return text += scalar }
-            if let elements {
-                text.append(UInt8(ascii: "["))
-                for (index, element) in elements.enumerated() {
-                    if index > 0 { text.append(UInt8(ascii: ",")) }
-                    element.write(to: &text)
-                }
-                return text.append(UInt8(ascii: "]"))
-            }
-            text.append(UInt8(ascii: "{"))
-            let sorted = members.sorted { $0.key.utf8.lexicographicallyPrecedes($1.key.utf8) }
-            for (index, (name, member)) in sorted.enumerated() {
+    private func write(to text: inout [UInt8]) {
+        if let scalar { return text += scalar }
+        if let elements {
+            text.append(UInt8(ascii: "["))
+            for (index, element) in elements.enumerated() {
                 if index > 0 { text.append(UInt8(ascii: ",")) }
-                text += JSONValue.string(name).jsonBytes
-                text.append(UInt8(ascii: ":"))
-                member.write(to: &text)
+                element.write(to: &text)
             }
-            text.append(UInt8(ascii: "}"))
+            return text.append(UInt8(ascii: "]"))
         }
-
-        func container<Key: CodingKey>(keyedBy _: Key.Type) -> KeyedEncodingContainer<Key> {
-            KeyedEncodingContainer(Members(node: self))
+        text.append(UInt8(ascii: "{"))
+        let unique = Dictionary(members ?? []) { _, last in last }
+        let sorted = unique.sorted { $0.key.utf8.lexicographicallyPrecedes($1.key.utf8) }
+        for (index, (name, member)) in sorted.enumerated() {
+            if index > 0 { text.append(UInt8(ascii: ",")) }
+            text += JSONValue.string(name).jsonBytes
+            text.append(UInt8(ascii: ":"))
+            member.write(to: &text)
         }
-
-        func unkeyedContainer() -> any UnkeyedEncodingContainer {
-            if elements == nil { elements = [] }
-            return self
-        }
-
-        func singleValueContainer() -> any SingleValueEncodingContainer { self }
-
-        func encode(_ value: some Encodable) throws { add(try Node(value)) }
-        func encodeNil() { add(.null) }
-
-        func nestedContainer<Key: CodingKey>(keyedBy key: Key.Type) -> KeyedEncodingContainer<Key> {
-            superEncoder().container(keyedBy: key)
-        }
-
-        func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer { superEncoder().unkeyedContainer() }
-
-        func superEncoder() -> any Encoder {
-            let node = Node()
-            elements?.append(node)
-            return node
-        }
-
-        /// Appends a value if this node is an array. Otherwise, replaces this node's content with the value.
-        private func add(_ node: Node) {
-            guard elements == nil else { return elements?.append(node) ?? () }
-            scalar = node.scalar
-            elements = node.elements
-            members = node.members
-        }
-
-        static var null: Node {
-            let node = Node()
-            node.scalar = Bytes("null".utf8)
-            return node
-        }
-
-        func member(_ name: String) -> Node {
-            let node = members[name] ?? Node()
-            members[name] = node
-            return node
-        }
-    }
-
-    private struct Members<Key: CodingKey>: KeyedEncodingContainerProtocol {
-        let node: Node
-        var codingPath: [any CodingKey] { [] }
-
-        func encode(_ value: some Encodable, forKey key: Key) throws { node.members[key.stringValue] = try Node(value) }
-        func encodeNil(forKey key: Key) { node.members[key.stringValue] = .null }
-        func superEncoder() -> any Encoder { node.member("super") }
-        func superEncoder(forKey key: Key) -> any Encoder { node.member(key.stringValue) }
-
-        func nestedContainer<Nested: CodingKey>(
-            keyedBy type: Nested.Type, forKey key: Key
-        ) -> KeyedEncodingContainer<Nested> {
-            node.member(key.stringValue).container(keyedBy: type)
-        }
-
-        func nestedUnkeyedContainer(forKey key: Key) -> any UnkeyedEncodingContainer {
-            node.member(key.stringValue).unkeyedContainer()
-        }
+        text.append(UInt8(ascii: "}"))
     }
 }
-
-/// A collection whose order differs from process to process.
-private protocol UnorderedCollection {
-    /// The number of array elements that one entry is encoded as.
-    static var entryLength: Int { get }
-}
-
-extension Set: UnorderedCollection { fileprivate static var entryLength: Int { 1 } }
-extension Dictionary: UnorderedCollection { fileprivate static var entryLength: Int { 2 } }
 
 extension Date {
     /// The Unix time of Foundation's reference date, 2001-01-01, in seconds.
