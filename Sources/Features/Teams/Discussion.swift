@@ -5,13 +5,12 @@ import OrchestraWorkflows
 
 /// One answer of an agent or a person.
 struct Contribution: Sendable {
-    /// The message of a person who has not replied in time.
-    static let noReply = "(No reply.)"
-
     var speaker: String
     var text: String
     /// The agent's answer, or `nil` if a person has spoken.
     var answer: AgentAnswer?
+    /// Whether a person has not replied in time, so that the text only reports that.
+    var isTimedOut = false
 
     var isFailure: Bool { answer?.isFailure == true }
     /// The text as it appears in the transcript.
@@ -32,6 +31,8 @@ struct Discussion: Sendable {
     let context: WorkflowContext
     /// The task, and the messages that have followed it.
     private(set) var messages: [ChatMessage]
+    /// The members' messages, without those that only report a missing reply.
+    private(set) var replies: [ChatMessage] = []
 
     private let history: [ChatMessage]
     private let prefix: String
@@ -136,9 +137,8 @@ struct Discussion: Sendable {
         let decision = try await ask(
             person, "The team \(team.name) is waiting for \(person.name). Write your message as the note.",
             details: String(recent.unicodeScalars.suffix(20_000)), isAuthorization: false, step: name)
-        let text =
-            decision.isTimedOut
-            ? Contribution.noReply : decision.message ?? (decision.isApproved ? "Approved." : "Rejected.")
+        if decision.isTimedOut { return Contribution(speaker: member.name, text: "(No reply.)", isTimedOut: true) }
+        let text = decision.message ?? (decision.isApproved ? "Approved." : "Rejected.")
         return Contribution(speaker: member.name, text: text)
     }
 
@@ -158,7 +158,9 @@ struct Discussion: Sendable {
     /// Adds a member's message to the transcript.
     mutating func add(_ contribution: Contribution) async throws {
         let name = step("message #\(memberMessageCount + 1)")
-        messages.append(ChatMessage(.assistant, contribution.message, name: contribution.speaker))
+        let message = ChatMessage(.assistant, contribution.message, name: contribution.speaker)
+        messages.append(message)
+        if !contribution.isTimedOut { replies.append(message) }
         guard let answer = contribution.answer else {
             return try await context.addMessage(contribution.text, from: contribution.speaker, step: name)
         }

@@ -31,9 +31,8 @@ struct GroupChat {
             _ = try await discussion.ask(speaker, request)
         } while try await !discussion.isOver()
             && (hasMaximum || discussion.memberMessageCount < GroupChat.defaultMaximumMessages)
-        let spoken = discussion.messages.filter { $0.role == .assistant }
-        let replies = spoken.filter { $0.content != Contribution.noReply }
-        guard let answer = replies.last(where: { $0.name == answerFrom }) ?? replies.last ?? spoken.last else {
+        let reply = discussion.replies.last { $0.name == answerFrom } ?? discussion.replies.last
+        guard let answer = reply ?? discussion.messages.last(where: { $0.role == .assistant }) else {
             throw OrchestraError(
                 .agentFailed, "The group chat \"\(team.name)\" ended before any member spoke.",
                 nextStep: "Return a member's name from the speaker function for the first turn.")

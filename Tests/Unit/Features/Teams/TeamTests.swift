@@ -146,6 +146,19 @@ extension TestCluster {
         #expect(texts[1...5] == ["a(task)", "Try blue.", "a(dana: Try blue.)", "(No reply.)", "a(dana: (No reply.))"])
     }
 
+    @Test func answerThatResemblesAMissingReplyIsTheTeamsAnswer() async throws {
+        let team = Team("pair", .groupChat([a, b, Team.Person("dana")]), until: [.maxMessages(3)])
+        let model = ScriptedModel(answering: { .assistant($0.speaker == "a" ? "Draft." : "(No reply.)") })
+        let cluster = try await TestCluster(Application(agents: [team.agent]), model: model)
+        #expect(try await cluster.run(team).result(timeout: .days(3)) == "(No reply.)")
+    }
+
+    @Test func memberReplacesTheBuiltInAgentWithItsName() async throws {
+        let team = Team("panel", .concurrent([a, b], summarizer: member("summarizer")))
+        let cluster = try await TestCluster(Application(agents: [team.agent]), model: echo)
+        #expect(try await cluster.run(team).result().hasPrefix("summarizer("))
+    }
+
     @Test func listenerReceivesEachMembersEventsBeforeItsMessage() async throws {
         let model = ScriptedModel(answering: { request in
             request.speaker == "finder" && request.last != "found"
