@@ -91,14 +91,7 @@ struct ApprovalButtons: Sendable {
             }
         }
         if posted == nil {
-            let buttons = request.buttons.map { button -> JSONValue in
-                [
-                    "type": 2, "style": .integer(button.style), "label": .string(button.label),
-                    "custom_id": .string("\(button.rawValue):\(key):\(request.fingerprint)"),
-                ]
-            }
-            // Discord rejects an empty row.
-            let rows: JSONValue = buttons.isEmpty ? [] : [["type": 1, "components": .array(buttons)]]
+            let rows: JSONValue = [["type": 1, "components": .array(request.components(key: key))]]
             let nonce = digest(key, request.approvers, "\(request.since.millisecondsSinceEpoch)")
             posted = try await bot.api.post(content, to: channel, nonce: nonce, ["components": rows])
         }
@@ -168,6 +161,16 @@ struct ApprovalButtons: Sendable {
             + ApprovalButtons.clockSkewTolerance
     }
 
+    /// Returns the line that reports the data of an `approval.decided` notification.
+    static func outcome(ofDecision data: JSONValue) -> String {
+        let isTimedOut = data["timedOut"] == true
+        // Such a request is not rejected at its timeout, because the action may have run.
+        if isTimedOut, data["kind"] == "unknownOutcome" { return "**Still unknown** at the timeout" }
+        let answer = data["resolution"]?.stringValue ?? data["decision"]?.stringValue ?? ""
+        return outcome(
+            of: Button(rawValue: answer) ?? .reject, by: data["decidedBy"]?.stringValue, isTimedOut: isTimedOut)
+    }
+
     /// Returns the line that reports a decision.
     ///
     /// - Parameter user: The approver, or `nil` if it is unknown.
@@ -187,9 +190,23 @@ extension ApprovalPrompt.Request {
 
     /// The answers that the message offers. If it does not show the whole request, only a rejection remains.
     /// Every answer about an unknown outcome can let the action run again or be left undone, so none remains.
-    fileprivate var buttons: [ApprovalButtons.Button] {
+    var buttons: [ApprovalButtons.Button] {
         if error == nil { return rendered.isComplete ? [.approve, .reject] : [.reject] }
         return rendered.isComplete ? [.happened, .retry, .failed] : []
+    }
+
+    /// Returns the message's buttons. Their ids have the key by which a later leader finds the message, so a message
+    /// without answers has a disabled button.
+    func components(key: String) -> [JSONValue] {
+        guard !buttons.isEmpty else {
+            return [["type": 2, "style": 2, "label": "Use the web UI", "custom_id": .string(key), "disabled": true]]
+        }
+        return buttons.map { button in
+            [
+                "type": 2, "style": .integer(button.style), "label": .string(button.label),
+                "custom_id": .string("\(button.rawValue):\(key):\(fingerprint)"),
+            ]
+        }
     }
 
     /// The message's content, and whether it shows the whole request. Only a complete request can be approved.
@@ -199,17 +216,16 @@ extension ApprovalPrompt.Request {
             let cause = error.map { "Error: \(String($0.unicodeScalars.prefix(400)))" } ?? ""
             let text = [title, details, cause].filter { !$0.isEmpty }.joined(separator: "\n\n").replacing(
                 "`", with: "`\u{200B}")
-            return
-                "**Approval requested** from \(approvers.asCode), until <t:\(deadline.millisecondsSinceEpoch / 1_000):f>\n```\n\(text)\n```"
+            let heading =
+                error == nil ? "**Approval requested** from" : "**Outcome unknown.** An answer is requested from"
+            let time = "<t:\(deadline.millisecondsSinceEpoch / 1_000):f>"
+            return "\(heading) \(approvers.asCode), until \(time)\n```\n\(text)\n```"
         }
         let whole = content(title, details)
         if !isTruncated, whole.utf16.count <= maximumMessageLength - Self.outcomeLength { return (whole, true) }
         let start = content(String(title.unicodeScalars.prefix(200)), String(details.unicodeScalars.prefix(450)) + "…")
-        return (
-            start
-                + "\nThe request is too long for Discord. To \(error == nil ? "approve" : "answer") it, open Orchestra's web UI.",
-            false
-        )
+        let verb = error == nil ? "approve" : "answer"
+        return ("\(start)\nThe request is too long for Discord. To \(verb) it, open Orchestra's web UI.", false)
     }
 }
 

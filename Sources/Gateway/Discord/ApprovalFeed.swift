@@ -65,10 +65,7 @@ struct ApprovalFeed: Sendable {
                 return try await ApprovalButtons(bot).record(.init(outcome: "**Withdrawn** by the workflow"), key: key)
             }
             if notification.topic == "approval.decided" {
-                let answer = ApprovalButtons.Button(rawValue: data["resolution"]?.stringValue ?? text("decision"))
-                let outcome = ApprovalButtons.outcome(
-                    of: answer ?? .reject, by: data["decidedBy"]?.stringValue,
-                    isTimedOut: data["timedOut"] == true)
+                let outcome = ApprovalButtons.outcome(ofDecision: data)
                 return try await ApprovalButtons(bot).record(ApprovalPrompt.Record(outcome: outcome), key: key)
             }
             guard let channel, bot.settings.servers[server]?.groups.contains(text("approvers")) == true else { return }

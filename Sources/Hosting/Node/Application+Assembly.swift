@@ -13,8 +13,8 @@ extension Application {
     /// The command-line program does this for the folder `agents` in its working directory.
     ///
     /// - Parameter folder: The path of the folder. If it does not exist, no agents are added.
-    /// - Throws: `OrchestraError` with `badConfiguration` for a mistake in the application or in a file. For a file, the
-    ///   message names the file and the line.
+    /// - Throws: `OrchestraError` with `badConfiguration` for a mistake in the application or in a file. For a file,
+    ///   the message names the file and the line.
     public func addingAgents(inFolder folder: String) throws(OrchestraError) -> Application {
         let existing = try AssembledApplication(self)
         var application = self

@@ -73,6 +73,17 @@ class TestOutcomes(ClusterCase):
         assert [each["name"] for each in exchange["response"]["toolCalls"]] == ["deliver"]
         assert "secret route" not in json.dumps(self.cluster.get("/v1/workflows/open"))
 
+    def test_run_shows_the_error_and_the_three_choices(self):
+        message = 'use deliver {"parcel": "awaited", "trouble": "lostConnection"}'
+        value = json.dumps({"agent": "courier", "input": message})
+        process = self.cluster.spawn("run", "run", "--id", "awaited", "--workflow", "conversation", "--input", value)
+        log = self.cluster.cwd / "logs/run.log"
+        eventually("the command reports the request", lambda: "web UI" in log.read_text())
+        assert "The van went silent." in log.read_text()
+        assert "workflow approve" not in log.read_text()
+        self.cluster.command("workflow", "resolve", self.pending_request("awaited")["id"], "--as", "happened")
+        assert process.wait(60) == 0
+
     def test_a_call_whose_worker_was_killed_is_resolved_on_the_command_line(self):
         self.deliver("killed", "hang")
         eventually("the tool runs", lambda: self.runs("killed") == 1)

@@ -66,9 +66,19 @@ struct GatewayClient: Sendable {
     private func blockers(of answer: WorkflowResponse) async -> [String] {
         guard !answer.isFinal else { return [] }
         var lines = answer.workflow.error.map { ["\(answer.workflowID): \($0)"] } ?? []
-        lines += answer.waitingSteps.filter { $0.approval != nil }.map(\.name).map { step in
-            "Step \"\(step)\" is waiting for approval. Use the web UI, or run "
-                + "`\(programName) workflow approve \(answer.workflowID.shellQuoted) \(step.shellQuoted)`"
+        for step in answer.waitingSteps {
+            guard let request = step.approvalRequest else { continue }
+            switch request.kind {
+            case .approval:
+                lines.append(
+                    "Step \"\(step.name)\" is waiting for approval. Use the web UI, or run "
+                        + "`\(programName) workflow approve \(answer.workflowID.shellQuoted) \(step.name.shellQuoted)`")
+            case .unknownOutcome:
+                lines.append(
+                    "The outcome of a call is unknown: \(request.error ?? "") Find out what became of it, and use the "
+                        + "web UI or run `\(programName) workflow resolve \(request.id.shellQuoted) "
+                        + "--as happened|retry|failed`")
+            }
         }
         // Check only the first few children. There can be thousands, and most are blocked for the same reason.
         for child in answer.waitingSteps.compactMap(\.workflowId).prefix(3) {
@@ -176,11 +186,15 @@ struct GatewayClient: Sendable {
     }
 
     private static func answer(from response: HTTPResponse) -> Outcome {
-        guard let workflow = try? API.Workflow(json: response.body) else {
+        let workflow: API.Workflow
+        do {
+            workflow = try API.Workflow(json: response.body)
+        } catch {
             return .rejected(
                 OrchestraError(
                     .unavailable,
-                    "The response is not from an Orchestra gateway (HTTP \(response.status)): \(excerpt(response))",
+                    "The response is not from an Orchestra gateway of this version (HTTP \(response.status)): "
+                        + "\(excerpt(response))\n\(error)",
                     nextStep: "Check the address that you passed to --gateway."))
         }
         let text = String(decoding: response.body, as: UTF8.self).trimmingCharacters(in: .whitespacesAndNewlines)
@@ -189,6 +203,7 @@ struct GatewayClient: Sendable {
 
     /// Converts a problem document to an error. For any other body, the error contains an excerpt.
     private static func problem(from response: HTTPResponse) -> OrchestraError {
+        // A proxy responds with a body of its own.
         let problem = try? API.Problem(json: response.body)
         let message = problem?.detail ?? excerpt(response)
         return OrchestraError(

@@ -41,4 +41,31 @@ import Testing
         }
         #expect(error?.code == .badConfiguration)
     }
+
+    private func request(details: String, error: String?) -> ApprovalPrompt.Request {
+        ApprovalPrompt.Request(
+            id: "chat/1", workflow: "chat", title: "Pay?", details: details, isTruncated: false, approvers: "leads",
+            since: .now, deadline: .now, error: error)
+    }
+
+    @Test func requestThatDoesNotFitInAMessageCannotLetAnActionRun() {
+        let long = String(repeating: "x", count: 2_000)
+        #expect(request(details: "{}", error: nil).buttons == [.approve, .reject])
+        #expect(request(details: long, error: nil).buttons == [.reject])
+        #expect(request(details: "{}", error: "Timed out.").buttons == [.happened, .retry, .failed])
+        #expect(request(details: long, error: "Timed out.").buttons.isEmpty)
+    }
+
+    @Test func messageWithoutAnswersHasTheKeyByWhichItIsFound() {
+        let request = request(details: String(repeating: "x", count: 2_000), error: "Timed out.")
+        let components = request.components(key: "0a1b")
+        #expect(components.map { $0["custom_id"] } == ["0a1b"] && components.map { $0["disabled"] } == [true])
+    }
+
+    @Test func unresolvedOutcomeIsNotReportedAsRejected() {
+        var data: JSONValue = ["kind": "approval", "decision": "reject", "timedOut": true]
+        #expect(ApprovalButtons.outcome(ofDecision: data).contains("Rejected"))
+        data.set("kind", "unknownOutcome")
+        #expect(!ApprovalButtons.outcome(ofDecision: data).contains("Rejected"))
+    }
 }
