@@ -50,7 +50,10 @@ final class FaultInjector: Sendable {
     }
 
     /// Answers tool calls from a recording instead of running the tools.
-    func answerTools(from calls: [EvaluationCase.Call]) { state.withLock { $0.recordedTools = Recording(calls) } }
+    func answerTools(from calls: [EvaluationCase.Call]) {
+        // A call that is rejected again does not reach its tool, so its record would answer the next call.
+        state.withLock { $0.recordedTools = Recording(calls.filter { $0.outcome != .rejected }) }
+    }
 
     /// Counts a boundary, and returns whether the crash happens there.
     private func crashes(at boundary: Boundary, _ describe: (_ number: Int) -> String) -> Bool {
@@ -127,8 +130,11 @@ final class FaultInjector: Sendable {
             throw ToolError("The recording has no call of \(tool).")
         }
         let text = recorded.result ?? ""
-        guard recorded.outcome == .succeeded else { throw ToolError(text) }
-        return MessageContent(text)
+        switch recorded.outcome {
+        case .succeeded: return MessageContent(text)
+        case .unknown: throw OrchestraError(.outcomeUnknown, text)
+        case .failed, .rejected, .interrupted, nil: throw ToolError(text)
+        }
     }
 }
 

@@ -43,8 +43,8 @@ public final class TestCluster: Sendable {
     /// Starts a cluster and waits until it is ready.
     ///
     /// - Parameters:
-    ///   - application: The application. Use `Application.replacing(agents:activities:)` for test doubles. Tools from MCP
-    ///     servers are omitted, and gateway extensions do not run. The default has only the built-in features.
+    ///   - application: The application. Use `Application.replacing(agents:activities:)` for test doubles. Tools from
+    ///     MCP servers are omitted, and gateway extensions do not run. The default has only the built-in features.
     ///   - model: The model that agents use, typically a ``ScriptedModel``. The default is the application's model, or
     ///     else the built-in model, which only summarizes text.
     ///   - prompts: The path of a folder of prompt functions, as in `agent.prompts`. By default, only the built-in

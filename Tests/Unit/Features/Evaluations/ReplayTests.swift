@@ -61,6 +61,23 @@ import Testing
         #expect(try await cluster.client.payments == [200_000])
     }
 
+    @Test func approvedCallDoesNotReceiveTheResultOfARejectedOne() async throws {
+        let original = try await Shop.cluster()
+        let chat = try await original.client.conversation("chat", with: "desk")
+        for (index, isApproved) in [false, true].enumerated() {
+            try await chat.post("refund 7 200000", messageID: "\(index)")
+            try await original.advance(by: .zero)
+            let request = try #require(try await original.client.pendingApprovals().requests.first)
+            try await original.client.submitApproval(request, Approval(isApproved: isApproved))
+            try await original.advance(by: .zero)
+        }
+        let run = try await fixture(of: "chat", original)
+        let cluster = try await TestCluster(replaying: run, in: Application(grains: [Ledger.self], agents: [Shop.desk]))
+        try await cluster.replay(run)
+        let id = try #require(try await cluster.client.workflows().workflows.first).workflowID
+        #expect(try await cluster.client.transcript(of: id).compactMap(\.toolOutcome) == [.rejected, .succeeded])
+    }
+
     private func explore(_ input: String) async throws -> CrashReport<[Int]> {
         try await TestCluster.exploreCrashes(in: { try await Shop.cluster() }) { cluster in
             try await cluster.client.ask(input)
