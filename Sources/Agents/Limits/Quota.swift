@@ -124,10 +124,9 @@ package struct Quota: Grain, Codable {
         }
         guard budget.limit - spent <= max(budget.limit / 5, amount - 1) else { return }
         self.budget?.spentAtNotification = spent
-        let data: JSONValue = [
-            "budget": .string(budget.name), "spent": .number(Money(micros: spent).description),
-            "limit": .number(Money(micros: budget.limit).description),
-        ]
+        let data = API.BudgetNotice(
+            budget: budget.name, spent: API.Amount(decimal: Money(micros: spent).description),
+            limit: API.Amount(decimal: Money(micros: budget.limit).description))
         try turn.publish(
             NotificationEvent(
                 .budgetNearlySpent, title: "The budget \(budget.name) is nearly spent.", data: data,

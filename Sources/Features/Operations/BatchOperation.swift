@@ -106,20 +106,21 @@ public struct BatchOperation: Workflow {
     /// Deletes what is not found by a search, and tells the application to delete its own data.
     private func finishDeletion(_ report: Report, _ context: WorkflowContext) async throws {
         let tenant = Tenant(owning: context.id)
-        var data: JSONValue = ["tenant": tenant == .none ? .null : .string(tenant.name)]
+        let tenantName = tenant == .none ? nil : tenant.name
         let notification: NotificationEvent
         switch subject {
         case .workflows: return
         case .user(let name):
             _ = try await perform(
                 .deleteOwnGrains(of: name), step: "delete the session and the memories", context: context)
-            data.set("user", .string(name))
             notification = NotificationEvent(
-                .userDeleted, title: "A user was deleted.", data: data, to: .readers(owner: nil))
+                .userDeleted, title: "A user was deleted.", data: API.DeletionNotice(tenant: tenantName, user: name),
+                to: .readers(owner: nil))
         case .tenant:
             _ = try await perform(.deleteKnowledge, step: "delete the knowledge collections", context: context)
             notification = NotificationEvent(
-                .tenantDeleted, title: "A tenant was deleted.", data: data, to: .readers(owner: nil))
+                .tenantDeleted, title: "A tenant was deleted.", data: API.DeletionNotice(tenant: tenantName),
+                to: .readers(owner: nil))
         }
         guard report.skipped == 0 else {
             throw OrchestraError(

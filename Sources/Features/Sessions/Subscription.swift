@@ -3,7 +3,7 @@ import OrchestraWorkflows
 
 /// A user's or group's interest in some topics. Matching notifications go to the inbox and, if set, to a webhook.
 package struct Subscription: Codable, Sendable {
-    private static let maximumTopics = 20
+    package static let maximumTopics = 20
 
     package let id: String
     /// The topics, or patterns such as `approval.*` and `*`.

@@ -90,7 +90,7 @@ package final class Gateway: Service {
             members: members.map { members in
                 ResponseCache {
                     var list = try await members()
-                    if canKill { list.canKill = true }
+                    list.canKill = canKill
                     return list
                 }
             }, placement: placement.map { ResponseCache($0) },

@@ -216,7 +216,7 @@ struct GatewayAPI: Sendable {
             Endpoint(
                 "conversation", summary: "Returns a conversation's messages, token usage and middleware decisions.",
                 for: .readWorkflows, or: GatewayAPI.readers,
-                parameters: [.text("reasoning", "Set this to true to include the model's reasoning.")]),
+                parameters: [.flag("reasoning", "Whether to include the model's reasoning.")]),
             handler: conversations.show)
         routes.post(
             "/v1/conversations/{id}",
@@ -257,8 +257,7 @@ struct GatewayAPI: Sendable {
 
     private func addCluster(to routes: inout Routes) {
         let read = { (name: String, summary: String) in
-            Endpoint(
-                name, summary: summary, for: .readCluster)
+            Endpoint(name, summary: summary, for: .readCluster)
         }
         routes.get(
             "/v1/cluster/members", read("members", "Lists the cluster's members."),

@@ -48,7 +48,7 @@ package struct ClusterMembers: APIEvent, Equatable {
     /// The members, sorted by ID.
     package var members: [Member]
     /// It is `true` if the responding gateway can kill members, so that the web UI can offer that.
-    package var canKill: Bool?
+    @OmittedIfFalse package var canKill = false
 
     init(cluster: String, membership: Membership, now: Moment, wallClock: Timestamp) {
         self.cluster = cluster

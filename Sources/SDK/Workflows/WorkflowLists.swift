@@ -36,14 +36,6 @@ public struct ApprovalRequest: Codable, Sendable, Hashable {
         ///
         /// - Parameter error: The error that has left the outcome unknown.
         case unknownOutcome(error: String)
-
-        /// The members with which notifications describe the kind.
-        var members: [JSONValue.Member] {
-            switch self {
-            case .approval: [("kind", "approval"), ("error", .null)]
-            case .unknownOutcome(let error): [("kind", "unknownOutcome"), ("error", .string(error))]
-            }
-        }
     }
 
     /// The kind of answer that the request asks for.

@@ -48,7 +48,7 @@ def is_untyped(schema):
 
 def wrong_bodies(schema):
     """Yields each typed field of a request's schema, with a body in which only that field has the wrong type."""
-    samples = {"action": "cancel", "filter": {}, "messages": [{}], "documents": [], "texts": [], "topics": []}
+    samples = {"action": "cancel", "filter": {}, "messages": [{}], "documents": [], "texts": [], "topics": ["a"]}
     for field, described in schema.get("properties", {}).items():
         if not is_untyped(described):
             wrong = 0.5 if "boolean" in json.dumps(described) else True
@@ -112,10 +112,10 @@ class TestGeneratedClient(ChannelCase):
         api = self.api
         hook = self.receiver.hook()
         for owner, path in [("me", []), ("group", ["lead"])]:
-            id = api(f"{owner}.subscribe", *path, body={"topics": ["news"], "url": hook.url}).id
-            self.finish(self.start("announce", {"topic": "news", "everyone": True}))
+            id = api(f"{owner}.subscribe", *path, body={"topics": ["bulletin"], "url": hook.url}).id
+            self.finish(self.start("announce", {"topic": "bulletin", "everyone": True}))
             [notification] = api(f"{owner}.notifications", *path, wait="30s").notifications
-            assert (notification.type_, notification.data) == ("news", {"n": 1})
+            assert (notification.type_, notification.data) == ("bulletin", {"n": 1})
             [delivery] = api(f"{owner}.deliveries", *path, id).deliveries
             api(f"{owner}.replay", *path, id, str(delivery.sequence))
             assert api(f"{owner}.markRead", *path, body={"through": notification.sequence}).unread == 0

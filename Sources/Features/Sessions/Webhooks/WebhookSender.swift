@@ -18,19 +18,10 @@ package struct WebhookSender: Sendable {
 
     private static let requestTimeout = Duration.seconds(15)
 
-    /// The activity with the default policy and a new client for each attempt, which test clusters run. Workers replace
-    /// it with the ``activity`` of a configured sender.
-    static let unconfigured = makeActivity { delivery, context in
-        let http = HTTPClient()
-        let outcome: Outcome
-        do {
-            outcome = try await WebhookSender(policy: WebhookPolicy(), http: http).attempt(delivery, context)
-        } catch {
-            await http.close()
-            throw error
-        }
-        await http.close()
-        return outcome
+    /// The activity as workflows refer to it. It sends nothing. Workers replace it with the ``activity`` of a sender
+    /// that has the operator's policy.
+    static let unconfigured = makeActivity { _, _ in
+        throw OrchestraError(.badConfiguration, "Only the workers of a running cluster send webhooks.")
     }
 
     private let policy: WebhookPolicy

@@ -23,6 +23,15 @@ extension API {
         func encode(to encoder: any Encoder) throws { try value.encode(to: encoder) }
     }
 
+    /// The response of a health check that has passed.
+    struct Health: APIValue {
+        enum Status: String, APIValue, CaseIterable {
+            case live, ready
+        }
+
+        var status: Status
+    }
+
     /// An error in the format of RFC 9457.
     package struct Problem: APIValue {
         var type: String

@@ -21,6 +21,10 @@ extension API {
         static var constraints: [FieldConstraint] {
             [FieldConstraint(CodingKeys.attachments, .maximumCount(WorkflowAdmission.maximumAttachments))]
         }
+
+        static var relations: [FieldRelation] {
+            [.either(CodingKeys.text, or: CodingKeys.attachments, nextStep: #"Send a text, or add "attachments"."#)]
+        }
     }
 
     struct Transcript: APIValue {
@@ -84,7 +88,7 @@ extension API {
         var reasoningTokens: Int
         var isEstimated: Bool
         /// The cost in currency units, if the model has a price.
-        @Nullable var cost: Double?
+        @Nullable var cost: Amount?
     }
 
     struct ConversationList: APIValue {
@@ -210,7 +214,7 @@ extension API.Usage {
             inputTokens: usage.inputTokens, outputTokens: usage.outputTokens,
             cachedInputTokens: usage.cachedInputTokens, cacheWriteTokens: usage.cacheWriteTokens,
             reasoningTokens: usage.reasoningTokens, isEstimated: usage.isEstimated,
-            cost: usage.cost.map { Double($0.micros) / 1e6 })
+            cost: usage.cost.map { API.Amount(decimal: $0.description) })
     }
 }
 

@@ -22,7 +22,7 @@ extension API {
     }
 
     struct MarkReadRequest: APIRequest {
-        static let sequenceRange = 0...(1 << 50)
+        private static let sequenceRange = 0...Double(1 << 50)
 
         /// The sequence numbers of individual notifications.
         var sequences: [Int]?
@@ -31,8 +31,8 @@ extension API {
 
         static var constraints: [FieldConstraint] {
             [
-                FieldConstraint(CodingKeys.sequences, .maximumCount(1_000)),
-                FieldConstraint(CodingKeys.through, .range(0...Double(sequenceRange.upperBound))),
+                FieldConstraint(CodingKeys.sequences, .maximumCount(1_000), .each(.range(sequenceRange))),
+                FieldConstraint(CodingKeys.through, .range(sequenceRange)),
             ]
         }
     }
@@ -50,6 +50,14 @@ extension API {
         var topics: [String]
         /// The URL of a webhook. Without one, notifications go only to the inbox.
         var url: String?
+
+        static var constraints: [FieldConstraint] {
+            [
+                FieldConstraint(
+                    CodingKeys.topics, .notEmpty, .maximumCount(OrchestraSessions.Subscription.maximumTopics),
+                    .each(.pattern(#"^(\*|[A-Za-z0-9._-]{1,100}(\.\*)?)$"#)))
+            ]
+        }
     }
 
     struct RotateSecretRequest: APIRequest {

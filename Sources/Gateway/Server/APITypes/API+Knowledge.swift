@@ -27,12 +27,16 @@ extension API {
     struct AddMemoryRequest: APIRequest {
         var text: String
         var isInProfile: Bool?
+
+        static var constraints: [FieldConstraint] { [.memoryText(CodingKeys.text)] }
     }
 
     /// The fields of a memory to change.
     struct EditMemoryRequest: APIRequest {
         var text: String?
         var isInProfile: Bool?
+
+        static var constraints: [FieldConstraint] { [.memoryText(CodingKeys.text)] }
     }
 
     struct KnowledgeCollectionList: APIValue {
@@ -55,6 +59,11 @@ extension API {
             var name: String
             var text: String
             var metadata: [String: String]?
+
+            static let ignoresUnknownFields = true
+            static var constraints: [FieldConstraint] {
+                [FieldConstraint(CodingKeys.name, .notEmpty, .maximumLength(500))]
+            }
         }
 
         var documents: [Document]
@@ -86,6 +95,13 @@ extension API {
         var text: String
         var metadata: [String: String]
         var score: Double
+    }
+}
+
+extension FieldConstraint {
+    /// The rules for the text of a memory. The memory bank also limits its size in bytes.
+    fileprivate static func memoryText(_ field: some CodingKey) -> FieldConstraint {
+        FieldConstraint(field, .notEmpty, .maximumLength(2_000), .pattern(#"\S"#))
     }
 }
 

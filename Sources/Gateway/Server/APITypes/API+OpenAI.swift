@@ -321,7 +321,20 @@ extension API {
     struct ResponseEvent: APIEvent {
         static let eventName = "response.*"
 
-        var type: String
+        enum Kind: String, APIValue, CaseIterable {
+            case created = "response.created"
+            case inProgress = "response.in_progress"
+            case outputItemAdded = "response.output_item.added"
+            case contentPartAdded = "response.content_part.added"
+            case outputTextDelta = "response.output_text.delta"
+            case outputTextDone = "response.output_text.done"
+            case contentPartDone = "response.content_part.done"
+            case outputItemDone = "response.output_item.done"
+            case completed = "response.completed"
+            case failed = "response.failed"
+        }
+
+        var type: Kind
         var sequenceNumber = 0
         var response: ModelResponse?
         var itemID: String?

@@ -37,6 +37,8 @@ extension API {
         struct FollowWorkflow: APIRequest {
             var workflowId: String
             var after: String?
+
+            static var constraints: [FieldConstraint] { [FieldConstraint(CodingKeys.workflowId, .notEmpty)] }
         }
 
         struct FollowConversation: APIRequest {
@@ -45,11 +47,15 @@ extension API {
             var agent: String?
             var after: StringOr<Int>?
             var reasoning: Bool?
+
+            static var constraints: [FieldConstraint] { [FieldConstraint(CodingKeys.conversationId, .notEmpty)] }
         }
 
         struct Unfollow: APIRequest {
             /// The id of the request that started the stream.
             var stream: String
+
+            static var constraints: [FieldConstraint] { [FieldConstraint(CodingKeys.stream, .notEmpty)] }
         }
 
         struct Send: APIRequest {
@@ -62,18 +68,26 @@ extension API {
             var ifBusy: BusyPolicy?
 
             static var constraints: [FieldConstraint] {
-                [FieldConstraint(CodingKeys.attachments, .maximumCount(WorkflowAdmission.maximumAttachments))]
+                MessageRequest.constraints + [
+                    FieldConstraint(CodingKeys.conversationId, .notEmpty), FieldConstraint(CodingKeys.agent, .notEmpty),
+                ]
             }
+
+            static var relations: [FieldRelation] { MessageRequest.relations }
         }
 
         struct Start: APIRequest {
             var workflow: String
             var input: JSONValue?
             var idempotencyKey: String?
+
+            static var constraints: [FieldConstraint] { [FieldConstraint(CodingKeys.workflow, .notEmpty)] }
         }
 
         struct Cancel: APIRequest {
             var workflowId: String
+
+            static var constraints: [FieldConstraint] { [FieldConstraint(CodingKeys.workflowId, .notEmpty)] }
         }
 
         struct Decide: APIRequest {
@@ -83,6 +97,9 @@ extension API {
             var note: String?
             var edited: String?
             var idempotencyKey: String?
+
+            static var constraints: [FieldConstraint] { [FieldConstraint(CodingKeys.approvalId, .notEmpty)] }
+            static var relations: [FieldRelation] { DecisionRequest.relations }
         }
 
         struct MarkRead: APIRequest {
@@ -114,9 +131,17 @@ extension API {
             var count: Int
         }
 
-        /// The fields that a followed conversation adds to its `message` and `failure` events.
+        /// A `message` or `failure` event of a followed conversation. Its JSON has the fields of both properties.
+        struct DurableEvent<Base: APIEvent>: APIEvent {
+            static var eventName: String { Base.eventName }
+
+            var base: Base
+            var details: MessageDetails
+        }
+
+        /// The place of a message or a failure in its conversation.
         struct MessageDetails: APIValue {
-            /// The id of the user's message.
+            /// The id of the user's message. Only a user's `message` event has it.
             var message: String?
             /// The workflow of the team's member that sent the message.
             var workflowId: String?
@@ -124,5 +149,16 @@ extension API {
             var replyTo: String?
             var usage: Usage?
         }
+    }
+}
+
+extension API.Socket.DurableEvent {
+    init(from decoder: any Decoder) throws {
+        self.init(base: try Base(from: decoder), details: try API.Socket.MessageDetails(from: decoder))
+    }
+
+    func encode(to encoder: any Encoder) throws {
+        try base.encode(to: encoder)
+        try details.encode(to: encoder)
     }
 }

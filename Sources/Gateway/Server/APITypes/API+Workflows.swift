@@ -37,7 +37,7 @@ extension API {
         /// The cursor of the next page.
         @Nullable var next: String?
         /// It is `true` if workflows may be missing because a partition was moving between silos.
-        var incomplete: Bool?
+        @OmittedIfFalse var incomplete: Bool
     }
 
     struct WorkflowDefinitions: APIValue {
@@ -83,7 +83,7 @@ extension API {
     struct QueueList: APIValue {
         var queues: [FlowControlQueue]
         @Nullable var next: String?
-        var incomplete: Bool?
+        @OmittedIfFalse var incomplete: Bool
     }
 
     /// The inputs of a workflow and of its steps.
@@ -103,6 +103,16 @@ extension API {
         var edited: String?
         /// The approver's name. It is used only if the caller is anonymous.
         var by: String?
+
+        static var relations: [FieldRelation] {
+            [
+                .either(
+                    CodingKeys.decision, or: CodingKeys.resolution,
+                    nextStep: #"Set "decision" to "approve" or "reject". For an unknown outcome, set "resolution"."#),
+                .notBoth(CodingKeys.resolution, and: CodingKeys.decision),
+                .notBoth(CodingKeys.resolution, and: CodingKeys.edited),
+            ]
+        }
     }
 
     /// The decision that was recorded.
@@ -171,23 +181,13 @@ extension FieldConstraint {
 }
 
 extension Approval {
-    /// Converts the body of a request.
-    ///
-    /// - Throws: ``Problem`` 400 unless the request has either a decision or a resolution.
-    init(_ request: API.DecisionRequest) throws(Problem) {
-        switch (request.decision, request.resolution) {
-        case (let decision?, nil):
-            self.init(
-                isApproved: decision == .approve, note: request.note, edited: request.edited, decidedBy: request.by)
-        case (nil, let resolution?) where request.edited == nil:
+    init(_ request: API.DecisionRequest) {
+        if let resolution = request.resolution {
             self.init(resolution: resolution, note: request.note, decidedBy: request.by)
-        case (nil, nil):
-            throw .invalid(
-                "The field \"decision\" is missing.",
-                #"Set "decision" to "approve" or "reject". The strings "note", "edited" and "by" are optional."#)
-        default:
-            throw .invalid(
-                "The field \"resolution\" cannot be combined with \"decision\" or \"edited\".", "Leave those out.")
+        } else {
+            self.init(
+                isApproved: request.decision == .approve, note: request.note, edited: request.edited,
+                decidedBy: request.by)
         }
     }
 }

@@ -83,7 +83,7 @@ struct ActionEndpoint: Sendable {
         let id = try context.workflowID(isChange: true)
         let (workflow, step) = try ApprovalRequest.parse(id: id)
         context.audit?.note(workflow: workflow, ["approval": id])
-        let decision = try Approval(body)
+        let decision = Approval(body)
         context.audit?.note([
             "decision": decision.resolution?.rawValue ?? API.Verdict(decision).rawValue,
             "edited": "\(decision.edited != nil)",

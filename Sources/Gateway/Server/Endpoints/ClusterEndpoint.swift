@@ -84,11 +84,11 @@ struct ClusterEndpoint: Sendable {
         return .encoded(.ok, ByteBuffer(string: page.text()), contentType: page.contentType)
     }
 
-    func live(_ request: Request, _ context: Routes.Context) -> Response { .json(.ok, ["status": "live"]) }
+    func live(_ request: Request, _ context: Routes.Context) -> Response { .json(.ok, API.Health(status: .live).json) }
 
     func ready(_ request: Request, _ context: Routes.Context) throws(Problem) -> Response {
         let missing = Task.isShuttingDownGracefully ? ["this gateway is shutting down"] : unavailableReasons()
-        guard !missing.isEmpty else { return .json(.ok, ["status": "ready"]) }
+        guard !missing.isEmpty else { return .json(.ok, API.Health(status: .ready).json) }
         guard revealsUnavailableReasons else {
             throw Problem(.serviceUnavailable, code: "unavailable", detail: "The gateway is not ready.", retryAfter: 1)
         }

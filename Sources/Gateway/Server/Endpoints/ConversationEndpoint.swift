@@ -27,11 +27,12 @@ struct ConversationEndpoint: Sendable {
     /// Handles `GET /v1/conversations/{id}`.
     func show(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.Transcript> {
         let id = try context.workflowID(isChange: false)
+        let includesReasoning = try QueryParameters(request.uri.query, known: ["reasoning"]).flag("reasoning")
         let calls = calls.from(context)
         // The transcript of an unknown workflow is empty, but this query fails with `notFound`.
         _ = try await calls.status(of: id, timeout: admission.limits.callTimeout * 2)
         let (messages, usage, decisions) = try await calls.cluster.transcript(
-            in: id, includesReasoning: request.uri.queryParameters["reasoning"] == "true",
+            in: id, includesReasoning: includesReasoning,
             largeMessageBytes: admission.limits.maximumBodySize)
         guard !messages.isEmpty else {
             throw Problem(
@@ -61,9 +62,6 @@ struct ConversationEndpoint: Sendable {
         let id = try context.workflowID(isChange: true)
         let calls = calls.from(context)
         let attachments = (body.attachments ?? []).map(Attachment.init(requested:))
-        guard !body.text.isEmpty || !attachments.isEmpty else {
-            throw Problem.invalid("The field \"text\" is empty.", "Send a text, or add \"attachments\".")
-        }
         context.audit?.note(["agent": body.agent])
         try admission.limits.check(largeInputSize: body.text.utf8.count)
         try await admission.checkChosenID(id, self.calls, by: context.caller)

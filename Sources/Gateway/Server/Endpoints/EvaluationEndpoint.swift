@@ -9,7 +9,7 @@ import OrchestraWorkflows
 /// The endpoints that start evaluations, return their reports, and export runs as fixtures.
 struct EvaluationEndpoint: Sendable {
     let services: UserServices
-    /// The application's agents and activities.
+    /// The application's agents.
     let agents: [Agent]
     /// The names of the task handlers, which include the scorers.
     let handlers: Set<String>

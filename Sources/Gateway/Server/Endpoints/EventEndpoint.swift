@@ -65,16 +65,16 @@ struct EventEndpoint: Sendable {
     /// Handles `GET /v1/events`. Streams the members and the partition placement whenever they change.
     func cluster(_ request: Request, _ context: Routes.Context) async throws -> EventReply<ClusterEvents> {
         let response = try Response.events(streams, for: context.holder) { writer in
+            let sources: [(name: String, fetch: () async throws -> CachedBody?)] = [
+                (ClusterMembers.eventName, { try await reports.members?.get() }),
+                (ClusterPlacement.eventName, { try await reports.placement?.get() }),
+            ]
             var sentVersions: [Int?] = [nil, nil]
             var pingAt = ContinuousClock.now + Response.pingInterval
             while true {
-                // A report that fails is requested again in the next round, and the stream stays open.
-                let latest = [
-                    (ClusterMembers.eventName, try? await reports.members?.get()),
-                    (ClusterPlacement.eventName, try? await reports.placement?.get()),
-                ]
-                for (index, (name, answer)) in latest.enumerated() {
-                    guard let answer, answer.version != sentVersions[index] else { continue }
+                for (index, (name, fetch)) in sources.enumerated() {
+                    // A report that fails is requested again in the next round, and the stream stays open.
+                    guard let answer = try? await fetch(), answer.version != sentVersions[index] else { continue }
                     sentVersions[index] = answer.version
                     guard context.isStillAdmitted else { return }
                     try await writer.send(name, id: "\(sentVersions[0] ?? 0)-\(sentVersions[1] ?? 0)", answer.bytes)

@@ -24,7 +24,7 @@ struct ListEndpoint: Sendable {
         return try Reply(
             API.WorkflowList(
                 workflows: list.workflows.map(API.Workflow.init(summarizing:)), next: list.next,
-                incomplete: list.isIncomplete ? true : nil))
+                incomplete: list.isIncomplete))
     }
 
     /// Handles `GET /v1/queues`.
@@ -36,7 +36,7 @@ struct ListEndpoint: Sendable {
                 after: parameters.cursor, timeout: limits.callTimeout * 2)
         }
         return try Reply(
-            API.QueueList(queues: list.queues, next: list.next, incomplete: list.isIncomplete ? true : nil))
+            API.QueueList(queues: list.queues, next: list.next, incomplete: list.isIncomplete))
     }
 
     /// Handles `GET /v1/queues/{workflow}/{key}`.

@@ -14,11 +14,13 @@ import ServiceLifecycle
 /// The server has no sessions. Revision 2026-07-28 does not need them. Clients of earlier revisions send `initialize`
 /// first, and are then served in the same way. Each tool call runs as a workflow.
 struct MCPEndpoint: Sendable {
+    private typealias Parameters = API.MCP.Message.Parameters
+    private typealias ToolResult = API.MCP.ToolResult
+
     /// The supported protocol revisions that have no sessions, newest first.
     private static let revisions = ["2026-07-28"]
     /// The supported protocol revisions that start with `initialize`, newest first.
     private static let earlierRevisions = ["2025-11-25", "2025-06-18"]
-    private static let revisionMember = "io.modelcontextprotocol/protocolVersion"
     private static let revisionHeader = HTTPField.Name("MCP-Protocol-Version")!
     /// The timeout of a tool call. It is long because the workflow may wait for an approval.
     private static let timeout = Duration.seconds(3_600)
@@ -74,27 +76,30 @@ struct MCPEndpoint: Sendable {
     }
 
     private func prepare(_ body: JSONValue, _ headers: HTTPFields) -> Work {
-        guard body["jsonrpc"]?.stringValue == "2.0", let method = body["method"]?.stringValue else {
-            // The message is a JSON-RPC response. This server sends no requests, so it ignores the message.
-            if body["jsonrpc"] != nil, body["result"] ?? body["error"] != nil {
-                return .respond(Response(status: .accepted))
-            }
-            return .respond(
-                .json(.badRequest, JSONRPCError(.request, "The body is not a JSON-RPC 2.0 request.").answer(to: nil)))
+        let message: API.MCP.Message
+        do {
+            message = try body.decoded(as: API.MCP.Message.self)
+        } catch {
+            return MCPEndpoint.refuse("The body is not a JSON-RPC 2.0 request. \(error)")
         }
-        guard let id = body["id"] else { return .respond(Response(status: .accepted)) }
+        guard message.jsonrpc == "2.0", let method = message.method else {
+            // This server sends no requests, so it ignores a response.
+            if message.result != nil || message.error != nil { return .respond(Response(status: .accepted)) }
+            return MCPEndpoint.refuse("The body is not a JSON-RPC 2.0 request.")
+        }
+        guard let id = message.id else { return .respond(Response(status: .accepted)) }
         guard id.jsonBytes.count <= MCPEndpoint.maximumIDSize else {
-            let error = JSONRPCError(.request, "The request's id is longer than \(MCPEndpoint.maximumIDSize) bytes.")
-            return .respond(.json(.badRequest, error.answer(to: nil)))
+            return MCPEndpoint.refuse("The request's id is longer than \(MCPEndpoint.maximumIDSize) bytes.")
         }
         do throws(JSONRPCError) {
-            let isModern = try checkRevision(headers, body)
+            let parameters = try Parameters(message)
+            let isModern = try checkRevision(headers, method: method, parameters: parameters)
             switch method {
-            case "initialize": return .respond(.json(.ok, answer(id, initialize(body["params"]))))
-            case "ping": return .respond(.json(.ok, answer(id, [:])))
+            case "initialize": return .respond(.json(.ok, answer(id, initialize(parameters))))
+            case "ping": return .respond(.json(.ok, answer(id, API.Empty())))
             case "server/discover": return .respond(.json(.ok, answer(id, discovery)))
-            case "tools/list": return .respond(.json(.ok, answer(id, list)))
-            case "tools/call": return try prepareCall(id, body["params"] ?? .null)
+            case "tools/list": return .respond(.json(.ok, answer(id, API.MCP.ToolList(tools: tools.map(\.listing)))))
+            case "tools/call": return try prepareCall(id, parameters)
             default: throw JSONRPCError(.method, "Unknown method \"\(method.prefix(100))\".", isModern: isModern)
             }
         } catch {
@@ -102,27 +107,33 @@ struct MCPEndpoint: Sendable {
         }
     }
 
-    private func answer(_ id: JSONValue, _ result: JSONValue) -> JSONValue {
-        ["jsonrpc": "2.0", "id": id, "result": result]
+    /// Returns the response to a body that is not a valid request.
+    private static func refuse(_ reason: String) -> Work {
+        .respond(.json(.badRequest, JSONRPCError(.request, reason).answer(to: nil)))
+    }
+
+    private func answer(_ id: JSONValue, _ result: some APIValue) -> JSONValue {
+        API.MCP.Success(id: id, result: result).json
     }
 
     // MARK: Revisions
 
     /// Validates the request's protocol revision, and returns whether it is a revision without sessions.
-    private func checkRevision(_ headers: HTTPFields, _ body: JSONValue) throws(JSONRPCError) -> Bool {
-        let declared = body["params"]?["_meta"]?[MCPEndpoint.revisionMember]?.stringValue
+    private func checkRevision(_ headers: HTTPFields, method: String, parameters: Parameters) throws(JSONRPCError)
+        -> Bool
+    {
+        let declared = parameters.metadata?.protocolVersion
         let header = headers[MCPEndpoint.revisionHeader]
         let known = MCPEndpoint.revisions + MCPEndpoint.earlierRevisions
-        if let wanted = declared ?? header, !known.contains(wanted), body["method"] != "initialize" {
+        if let wanted = declared ?? header, !known.contains(wanted), method != "initialize" {
             var error = JSONRPCError(.revision, "The protocol revision \"\(wanted.prefix(50))\" is not supported.")
-            error.data = ["supported": .array(known.map(JSONValue.string)), "requested": .string(wanted)]
+            error.data = API.MCP.UnsupportedRevision(supported: known, requested: wanted)
             throw error
         }
         guard let declared, MCPEndpoint.revisions.contains(declared) else { return false }
         let mirrored: [(String, String?, String?)] = [
-            ("MCP-Protocol-Version", header, declared),
-            ("Mcp-Method", headers[.init("Mcp-Method")!], body["method"]?.stringValue),
-            ("Mcp-Name", headers[.init("Mcp-Name")!], body["params"]?["name"]?.stringValue),
+            ("MCP-Protocol-Version", header, declared), ("Mcp-Method", headers[.init("Mcp-Method")!], method),
+            ("Mcp-Name", headers[.init("Mcp-Name")!], parameters.name),
         ]
         for (name, header, value) in mirrored where header != nil && header != value {
             throw JSONRPCError(.header, "The header \(name) does not match the body.")
@@ -130,38 +141,26 @@ struct MCPEndpoint: Sendable {
         return true
     }
 
-    private var capabilities: JSONValue { ["tools": [:]] }
-    private var server: JSONValue { ["name": "orchestra", "version": .string(version)] }
-
-    private func initialize(_ parameters: JSONValue?) -> JSONValue {
-        let wanted = parameters?["protocolVersion"]?.stringValue ?? ""
-        let revision = MCPEndpoint.earlierRevisions.first { $0 == wanted } ?? MCPEndpoint.earlierRevisions[0]
-        return ["protocolVersion": .string(revision), "capabilities": capabilities, "serverInfo": server]
+    private func initialize(_ parameters: Parameters) -> API.MCP.Initialization {
+        let revision = MCPEndpoint.earlierRevisions.first { $0 == parameters.protocolVersion }
+        return API.MCP.Initialization(
+            protocolVersion: revision ?? MCPEndpoint.earlierRevisions[0], serverInfo: API.MCP.Server(version: version))
     }
 
-    private static let cacheHints: [JSONValue.Member] = [
-        ("resultType", "complete"), ("ttlMs", 60_000), ("cacheScope", "private"),
-    ]
-
-    private var discovery: JSONValue {
-        let revisions = MCPEndpoint.revisions + MCPEndpoint.earlierRevisions
-        return .object(
-            MCPEndpoint.cacheHints + [
-                ("supportedVersions", .array(revisions.map(JSONValue.string))), ("capabilities", capabilities),
-                ("_meta", ["io.modelcontextprotocol/serverInfo": server]),
-            ])
+    private var discovery: API.MCP.Discovery {
+        API.MCP.Discovery(
+            supportedVersions: MCPEndpoint.revisions + MCPEndpoint.earlierRevisions,
+            metadata: ["io.modelcontextprotocol/serverInfo": API.MCP.Server(version: version)])
     }
 
     // MARK: Tools
 
-    private var list: JSONValue { .object(MCPEndpoint.cacheHints + [("tools", .array(tools.map(\.json)))]) }
-
-    private func prepareCall(_ id: JSONValue, _ parameters: JSONValue) throws(JSONRPCError) -> Work {
-        let name = parameters["name"]?.stringValue ?? ""
+    private func prepareCall(_ id: JSONValue, _ parameters: Parameters) throws(JSONRPCError) -> Work {
+        let name = parameters.name ?? ""
         guard let tool = tools.first(where: { $0.name == name }) else {
             throw JSONRPCError(.parameters, "Unknown tool \"\(name.prefix(100))\".")
         }
-        let arguments = parameters["arguments"] ?? .object([])
+        let arguments = parameters.arguments ?? .object([])
         guard arguments.objectValue != nil else {
             throw JSONRPCError(.parameters, "\"arguments\" is \(arguments.kind), not an object.")
         }
@@ -171,7 +170,7 @@ struct MCPEndpoint: Sendable {
             return .call(id: id, tool: name, start)
         } catch {
             let reason = (error as? OrchestraError)?.asToolError ?? (error as? Problem)?.detail ?? "\(error)"
-            return .respond(.json(.ok, answer(id, result(reason, outcome: .failed))))
+            return .respond(.json(.ok, answer(id, ToolResult(reason, outcome: .failed))))
         }
     }
 
@@ -183,6 +182,7 @@ struct MCPEndpoint: Sendable {
         let calls = calls.from(context)
         let size = start.input.text.utf8.count
         // Closing the connection is how clients cancel.
+        // If the cancellation fails, the workflow finishes, as it would have without one.
         @Sendable func abandon() async { _ = try? await calls.cancel(workflowID, timeout: .seconds(5)) }
         guard request.headers[.accept]?.contains("text/event-stream") == true else {
             let toolResult = try await context.waitForResult(to: request, streams, inputSize: size) {
@@ -196,7 +196,7 @@ struct MCPEndpoint: Sendable {
             response.headers[.connection] = "close"
             return response
         }
-        return try WorkStream<JSONValue> { emit in
+        return try WorkStream<ToolResult> { emit in
             emit(await result(of: start, workflowID, calls))
         } write: { result, writer in
             try await writer.send(data: answer(id, result).jsonText)
@@ -207,41 +207,30 @@ struct MCPEndpoint: Sendable {
 
     /// Runs the tool's workflow to completion. A failure becomes an error result, so that the calling model can read
     /// it.
-    private func result(of start: StartWorkflow, _ id: String, _ calls: WorkflowCalls) async -> JSONValue {
+    private func result(of start: StartWorkflow, _ id: String, _ calls: WorkflowCalls) async -> ToolResult {
         do throws(OrchestraError) {
             let input = try await calls.offload(input: start.input, of: start.workflow, id: id)
             _ = try await calls.send(StartWorkflow(start.workflow, input), to: id, timeout: limits.callTimeout * 2)
         } catch {
-            return result(error.asToolError, outcome: error.isDefiniteRejection ? .failed : .unknown)
+            return ToolResult(error.asToolError, outcome: error.isDefiniteRejection ? .failed : .unknown)
         }
         do {
             let snapshot = try await cancelWhenGracefulShutdown { try await waitForEnd(of: id, calls: calls) }
             let outcome = ToolOutcome(of: snapshot)
-            guard outcome == .succeeded else { return result(snapshot.error ?? "", outcome: outcome) }
+            guard outcome == .succeeded else { return ToolResult(snapshot.error ?? "", outcome: outcome) }
             let output = snapshot.output ?? ""
             let blobs = calls.cluster.blobs(of: id)
             if let blob = BlobReference(output)?.id, try await blobs.info(of: blob).size > limits.maximumBodySize {
-                return result(
+                return ToolResult(
                     "The result is too large for a message. Download it from /v1/blobs/\(blob).", outcome: .succeeded)
             }
-            return result(try await blobs.resolve(output), outcome: .succeeded)
+            return ToolResult(try await blobs.resolve(output), outcome: .succeeded)
         } catch {
             guard let error = error as? OrchestraError else {
-                return result("This gateway is shutting down. The workflow \(id) continues.", outcome: .unknown)
+                return ToolResult("This gateway is shutting down. The workflow \(id) continues.", outcome: .unknown)
             }
-            return result(error.asToolError, outcome: .unknown)
+            return ToolResult(error.asToolError, outcome: .unknown)
         }
-    }
-
-    private func result(_ text: String, outcome: ToolOutcome) -> JSONValue {
-        var members: [JSONValue.Member] = [
-            ("resultType", "complete"), ("content", [["type": "text", "text": .string(text)]]),
-            ("isError", .bool(outcome != .succeeded)), ("_meta", ["orchestra/outcome": .string(outcome.rawValue)]),
-        ]
-        if outcome == .succeeded, text.hasPrefix("{"), let value = try? JSONValue(parsing: Array(text.utf8)) {
-            members.append(("structuredContent", value))
-        }
-        return .object(members)
     }
 
     private func waitForEnd(of id: String, calls: WorkflowCalls) async throws -> WorkflowSnapshot {
@@ -271,9 +260,7 @@ private struct MCPTool: Sendable {
     var schema: JSONValue
     var start: @Sendable (_ arguments: JSONValue) throws(OrchestraError) -> StartWorkflow
 
-    var json: JSONValue {
-        ["name": .string(name), "description": .string(description), "inputSchema": schema]
-    }
+    var listing: API.MCP.Tool { API.MCP.Tool(name: name, description: description, inputSchema: schema) }
 
     static func all(_ agents: [Agent], _ workflows: [WorkflowFunction]) -> [MCPTool] {
         var tools: [MCPTool] = []
@@ -335,7 +322,7 @@ private struct JSONRPCError: Error {
 
     var code: Code
     var message: String
-    var data: JSONValue?
+    var data: API.MCP.UnsupportedRevision?
     var isModern: Bool
 
     init(_ code: Code, _ message: String, isModern: Bool = false) {
@@ -353,8 +340,17 @@ private struct JSONRPCError: Error {
     }
 
     func answer(to id: JSONValue?) -> JSONValue {
-        var error: [JSONValue.Member] = [("code", .integer(code.rawValue)), ("message", .string(message))]
-        if let data { error.append(("data", data)) }
-        return ["jsonrpc": "2.0", "id": id ?? .null, "error": .object(error)]
+        let details = API.MCP.Failure.Details(code: code.rawValue, message: message, data: data)
+        return API.MCP.Failure(id: id ?? .null, error: details).json
+    }
+}
+
+extension API.MCP.Message.Parameters {
+    fileprivate init(_ message: API.MCP.Message) throws(JSONRPCError) {
+        do {
+            self = try message.params?.decoded(as: Self?.self) ?? Self()
+        } catch {
+            throw JSONRPCError(.parameters, "The parameters are invalid. \(error)")
+        }
     }
 }

@@ -231,13 +231,7 @@ struct SessionEndpoint: Sendable {
 extension UserSession {
     /// Marks the notifications that a request names.
     func markRead(_ request: API.MarkReadRequest) async throws -> API.UnreadCount {
-        let sequences = request.sequences ?? []
-        guard sequences.allSatisfy(API.MarkReadRequest.sequenceRange.contains) else {
-            throw Problem.invalid(
-                "The field \"sequences\" has a number that is out of range.",
-                "Use the sequence numbers of notifications.")
-        }
-        return API.UnreadCount(unread: try await markRead(sequences, through: request.through ?? 0))
+        API.UnreadCount(unread: try await markRead(request.sequences ?? [], through: request.through ?? 0))
     }
 }
 

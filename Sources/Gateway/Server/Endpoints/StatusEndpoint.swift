@@ -19,18 +19,20 @@ struct StatusEndpoint: Sendable {
         let endpoint = from(context)
         let document = try await endpoint.status(of: workflowID, wait: wait, for: context.holder)
         // Most documents refer to no blob, and are forwarded without being parsed.
-        guard !BlobID.all(in: document).isEmpty,
-            let workflow = try? JSONValue(parsing: document).decoded(as: API.Workflow.self),
-            let output = workflow.result?.output, let reference = BlobReference(output.text)
+        // The others are not decoded either, because a newer silo may have added fields or values.
+        guard !BlobID.all(in: document).isEmpty, case let workflow = try JSONValue(parsing: document),
+            let result = workflow["result"], let output = result["output"], let reference = BlobReference(output.text)
         else { return Reply(encoded: .json(.ok, text: document)) }
         let blobs = endpoint.calls.cluster.blobs(of: workflowID)
         let size = try await blobs.info(of: reference.id).size
         let response = try await bodies.largeResponse(size: size, contentType: "application/json", context) {
             let text = String(decoding: try await blobs.read(reference.id), as: UTF8.self)
-            var resolved = workflow
+            var resolvedResult = result
             // `.number` is encoded verbatim, so it can embed any stored JSON without parsing it.
-            resolved.result?.output = output.stringValue == nil ? .number(text) : .string(text)
-            return resolved.json.jsonBytes
+            resolvedResult.set("output", output.stringValue == nil ? .number(text) : .string(text))
+            var resolved = workflow
+            resolved.set("result", resolvedResult)
+            return resolved.jsonBytes
         }
         return Reply(encoded: response)
     }

@@ -195,15 +195,7 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
         .badRequest, code: "invalidArgument", detail: "The received bytes are not an HTTP/1.1 request.",
         nextStep: "Check the request line, the headers and their sizes.")
 
-    private static let unparsableBody = ByteBuffer(
-        bytes: JSONValue.object([
-            ("type", .string("urn:orchestra:problem:\(unparsableProblem.code)")),
-            ("title", .string(unparsableProblem.status.reasonPhrase)),
-            ("status", .integer(unparsableProblem.status.code)),
-            ("code", .string(unparsableProblem.code)),
-            ("detail", .string(unparsableProblem.detail)),
-            ("nextStep", .string(unparsableProblem.nextStep)),
-        ]).jsonBytes)
+    private static let unparsableBody = ByteBuffer(bytes: unparsableProblem.document(path: "").json.jsonBytes)
 
     private static let unparsable: Response = {
         var response = unparsableProblem.response(path: "")

@@ -19,6 +19,10 @@ struct Endpoint: Sendable {
             Parameter(name: name, help: help, schema: ["type": "string", "pattern": .string(pattern)])
         }
 
+        static func flag(_ name: String, _ help: String) -> Parameter {
+            Parameter(name: name, help: help, schema: ["type": "boolean", "default": false])
+        }
+
         static func time(_ name: String, _ help: String) -> Parameter {
             Parameter(name: name, help: help, schema: ["type": "string", "format": "date-time"])
         }

@@ -84,6 +84,15 @@ struct QueryParameters {
 
     subscript(name: String) -> String? { values[name] }
 
+    /// Returns a Boolean parameter, or `false` if it is absent.
+    ///
+    /// - Throws: ``Problem`` 400 if the value is neither `true` nor `false`.
+    func flag(_ name: String) throws(Problem) -> Bool {
+        guard let value = values[name] else { return false }
+        guard let flag = Bool(value) else { throw .invalid("\(name)=\(value) is not valid.", "Use true or false.") }
+        return flag
+    }
+
     /// Returns an integer parameter, or the default if it is absent.
     ///
     /// - Throws: ``Problem`` 400 if the value is not an integer in the range.

@@ -44,14 +44,18 @@ struct Problem: Error, Sendable {
         self.retryAfter = retryAfter
     }
 
-    /// Returns the HTTP response. `path` is the request's path, which becomes the problem's `instance`.
-    func response(path: String) -> Response {
-        let document = API.Problem(
+    /// Returns the response's body. `path` is the request's path, which becomes the problem's `instance`.
+    func document(path: String) -> API.Problem {
+        API.Problem(
             type: "urn:orchestra:problem:\(code)", title: status.reasonPhrase, status: status.code, code: code,
             detail: isInternal ? Secrets.shared.redacting(detail) : detail, instance: path, nextStep: nextStep,
             line: place?.line, column: place?.column, byte: place?.byte, workflowId: workflowID,
             workflows: availableWorkflows, missing: unavailableReasons, error: isForOpenAIClient ? asOpenAIError : nil)
-        var response = Response.json(status, document.json, contentType: "application/problem+json")
+    }
+
+    /// Returns the HTTP response to a request for a path.
+    func response(path: String) -> Response {
+        var response = Response.json(status, document(path: path).json, contentType: "application/problem+json")
         if let retryAfter { response.headers[.retryAfter] = String(retryAfter) }
         if let allow { response.headers[.allow] = allow }
         if let challenge { response.headers[.wwwAuthenticate] = challenge }

@@ -61,7 +61,7 @@ struct ResponsesAPI: CompletionAPI {
         for var event in unnumberedEvents(for: update) {
             event.sequenceNumber = sequenceNumber
             sequenceNumber += 1
-            encoded.append(CompletionEvent(name: event.type, data: event.json.jsonText))
+            encoded.append(CompletionEvent(name: event.type.rawValue, data: event.json.jsonText))
         }
         return encoded
     }
@@ -71,37 +71,39 @@ struct ResponsesAPI: CompletionAPI {
         case .start:
             let response = response(.inProgress, output: [])
             return [
-                API.ResponseEvent(type: "response.created", response: response),
-                API.ResponseEvent(type: "response.in_progress", response: response),
-                API.ResponseEvent(type: "response.output_item.added", outputIndex: 0, item: message(nil)),
-                partEvent("response.content_part.added", text: ""),
+                API.ResponseEvent(type: .created, response: response),
+                API.ResponseEvent(type: .inProgress, response: response),
+                API.ResponseEvent(type: .outputItemAdded, outputIndex: 0, item: message(nil)),
+                partEvent(.contentPartAdded, text: ""),
             ]
         case .chunk(.reasoning): return []
-        case .chunk(.text(let piece)): return [textEvent("response.output_text.delta", delta: piece)]
+        case .chunk(.text(let piece)): return [textEvent(.outputTextDelta, delta: piece)]
         case .end(let usage):
             return [
-                textEvent("response.output_text.done", text: text),
-                partEvent("response.content_part.done", text: text),
-                API.ResponseEvent(type: "response.output_item.done", outputIndex: 0, item: message(text)),
-                API.ResponseEvent(type: "response.completed", response: document(text: text, reasoning: "", usage)),
+                textEvent(.outputTextDone, text: text),
+                partEvent(.contentPartDone, text: text),
+                API.ResponseEvent(type: .outputItemDone, outputIndex: 0, item: message(text)),
+                API.ResponseEvent(type: .completed, response: document(text: text, reasoning: "", usage)),
             ]
         case .failure(let problem):
             let error = problem.asOpenAIError
             var response = response(.failed, output: [])
             response.error = API.ModelResponse.Failure(message: error.message)
             // OpenAI's clients raise an exception only for an event that has an `error` member.
-            return [API.ResponseEvent(type: "response.failed", response: response, error: error)]
+            return [API.ResponseEvent(type: .failed, response: response, error: error)]
         }
     }
 
     private var messageID: String { "msg_\(id)" }
 
-    private func partEvent(_ type: String, text: String) -> API.ResponseEvent {
+    private func partEvent(_ type: API.ResponseEvent.Kind, text: String) -> API.ResponseEvent {
         API.ResponseEvent(
             type: type, itemID: messageID, outputIndex: 0, contentIndex: 0, part: API.ModelResponse.Text(text: text))
     }
 
-    private func textEvent(_ type: String, delta: String? = nil, text: String? = nil) -> API.ResponseEvent {
+    private func textEvent(_ type: API.ResponseEvent.Kind, delta: String? = nil, text: String? = nil)
+        -> API.ResponseEvent
+    {
         API.ResponseEvent(
             type: type, itemID: messageID, outputIndex: 0, contentIndex: 0, delta: delta, text: text, logprobs: [])
     }

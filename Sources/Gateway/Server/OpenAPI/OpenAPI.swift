@@ -1,6 +1,7 @@
 import HTTPTypes
 import Hummingbird
 import OrchestraCore
+import OrchestraModels
 import OrchestraWorkflows
 
 /// The OpenAPI document of a routing table. Its schemas are derived from the types of the handlers.
@@ -23,6 +24,9 @@ struct OpenAPIDocument: Sendable {
             }
             if !operations.isEmpty { paths.append((path, .object(operations))) }
         }
+        describeWorkflowInputs(in: components)
+        describeNotificationData(in: components)
+        describeAttachmentSources(in: components)
         return [
             "openapi": "3.1.0",
             "info": [
@@ -32,7 +36,7 @@ struct OpenAPIDocument: Sendable {
             ],
             "paths": .object(paths),
             "components": [
-                "schemas": addingWorkflowInputs(to: components.schemas),
+                "schemas": components.schemas,
                 "securitySchemes": ["key": ["type": "http", "scheme": "bearer"]],
             ],
         ]
@@ -40,19 +44,41 @@ struct OpenAPIDocument: Sendable {
 
     /// Adds the input schema of each workflow to the schema of a start request.
     ///
-    /// The schemas are a condition, which validators check and client generators ignore. A generator would drop the whole
-    /// operation if it could not translate the input of one workflow.
-    private func addingWorkflowInputs(to schemas: JSONValue) -> JSONValue {
-        guard var request = schemas["StartRequest"] else { return schemas }
+    /// It is only a refinement, because a generator would drop the whole operation if it could not translate the input
+    /// of one workflow.
+    private func describeWorkflowInputs(in components: SchemaComponents) {
         let alternatives: [JSONValue] = workflows.map { workflow in
             let input = workflow.soleString == nil ? workflow.schema : ["anyOf": [["type": "string"], workflow.schema]]
             return ["properties": ["workflow": ["const": .string(workflow.name)], "input": input]]
         }
-        request.set("if", ["required": ["workflow"]])
-        request.set("then", ["anyOf": .array(alternatives)])
-        var result = schemas
-        result.set("StartRequest", request)
-        return result
+        components.refine(API.StartRequest.self, with: ["anyOf": .array(alternatives)])
+    }
+
+    /// Adds the type of each built-in topic's data to the schema of a notification.
+    private func describeNotificationData(in components: SchemaComponents) {
+        let conditions: [JSONValue] = NotificationEvent.BuiltInTopic.allCases.map { topic in
+            // A deletion leaves the data of a notification empty.
+            let data: JSONValue = ["anyOf": [components.schema(of: topic.dataType), ["maxProperties": 0]]]
+            return [
+                "if": ["properties": ["type": ["const": .string(topic.rawValue)]]],
+                "then": ["properties": ["data": data]],
+            ]
+        }
+        components.refine(API.Notification.self, with: ["allOf": .array(conditions)])
+    }
+
+    /// Adds the rules that an attachment needs an id, a URL or base64 data, and that its size fits in 64 bits.
+    private func describeAttachmentSources(in components: SchemaComponents) {
+        let base64 = "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$"
+        let sources: [JSONValue.Member] = [
+            ("id", ["type": "string"]), ("url", ["type": "string"]),
+            ("data", ["type": "string", "pattern": .string(base64)]),
+        ]
+        let alternatives: [JSONValue] = sources.map { field, schema in
+            ["required": [.string(field)], "properties": .object([(field, schema)])]
+        }
+        let size: JSONValue = ["minimum": .integer(.min), "maximum": .integer(.max)]
+        components.refine(Attachment.self, with: ["anyOf": .array(alternatives), "properties": ["size": size]])
     }
 
     private func operation(of endpoint: Endpoint, at path: String, _ components: SchemaComponents) -> JSONValue {

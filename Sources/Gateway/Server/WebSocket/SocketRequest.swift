@@ -86,9 +86,6 @@ struct SocketRequest {
     private func send(_ request: API.Socket.Send) async throws -> API.Socket.ConversationResult {
         let attachments = (request.attachments ?? []).map(Attachment.init(requested:))
         let text = request.text ?? ""
-        guard !text.isEmpty || !attachments.isEmpty else {
-            throw Problem.invalid("The message is empty.", "Add \"text\" or \"attachments\".")
-        }
         let message = request.message ?? Hexadecimal.random(byteCount: 16)
         guard (1...100).contains(message.utf8.count) else {
             throw Problem.invalid("\"message\" is not a valid message id.", "Use 1 to 100 bytes.")
@@ -220,11 +217,11 @@ extension SocketEvent {
     }
 
     private init(_ event: some APIEvent, _ details: ConversationFollower.Details) {
-        self.init(event: API.EncodedEvent(event), cursor: "\(details.position)")
         let added = API.Socket.MessageDetails(
             message: details.messageID, workflowId: details.memberWorkflowID, replyTo: details.replyTo,
             usage: details.usage.map(API.Usage.init(_:)))
-        guard case .object(let fields) = added.json else { return }
-        for (name, value) in fields { data.set(name, value) }
+        self.init(
+            event: API.EncodedEvent(API.Socket.DurableEvent(base: event, details: added)),
+            cursor: "\(details.position)")
     }
 }

@@ -119,22 +119,24 @@ extension API {
         var error: String?
         var progress: String?
         var model: String?
+        /// The kind of task that a worker receives for the step, such as `activity`, `modelRequest` or `toolCall`.
+        var task: String?
         /// The id of the step's child workflow.
         package var workflowId: String?
         /// The id of the step's pending approval request.
         package var approval: String?
-        var approvalRequest: ApprovalRequest?
+        package var approvalRequest: ApprovalRequest?
     }
 
     /// A pending approval request. `OrchestraWorkflows.ApprovalRequest` explains the fields.
     package struct ApprovalRequest: APIEvent {
         package static let eventName = "approval"
 
-        enum Kind: String, APIValue, CaseIterable {
+        package enum Kind: String, APIValue, CaseIterable {
             case approval, unknownOutcome
         }
 
-        var id: String
+        package var id: String
         var workflowId: String
         var step: String
         var title: String
@@ -145,9 +147,9 @@ extension API {
         var pastDecisions: [PastDecision]
         @Nullable var requester: String?
         @Nullable var tool: String?
-        var kind = Kind.approval
+        package var kind = Kind.approval
         /// The error that has left an outcome unknown.
-        @Nullable var error: String?
+        @Nullable package var error: String?
 
         package init(_ request: OrchestraWorkflows.ApprovalRequest) {
             id = request.id

@@ -44,10 +44,11 @@ public struct NotificationEvent: Codable, Sendable, Hashable {
     /// The details of the event.
     public var data: JSONValue { (try? JSONValue(parsing: encodedData)) ?? .null }
 
-    package init(_ topic: BuiltInTopic, title: String, data: JSONValue, to audience: NotificationAudience) {
+    package init(_ topic: BuiltInTopic, title: String, data: some APIValue, to audience: NotificationAudience) {
+        assert(type(of: data) == topic.dataType, "The OpenAPI document states another type for \(topic).")
         self.topic = topic.rawValue
         self.title = title.truncated(toBytes: NotificationEvent.maximumTitleSize)
-        encodedData = data.jsonText
+        encodedData = data.json.jsonText
         self.audience = audience
     }
 

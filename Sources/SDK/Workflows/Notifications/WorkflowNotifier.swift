@@ -30,39 +30,41 @@ struct WorkflowNotifier {
 
     func notifyOfDeletion(_ turn: inout Turn) throws {
         try turn.workflows.observer?.didRemove(workflow.name, owner: workflow.access.owner(), &turn)
-        try notify(.workflowDeleted, title: "The workflow \(workflow.name) was deleted.", details: [], turn: &turn)
+        try notify(
+            .workflowDeleted, title: "The workflow \(workflow.name) was deleted.", data: notice(turn), turn: &turn)
     }
 
     /// Publishes the final status of a workflow. The result of a child workflow goes only to its parent.
     func notifyOfEnd(_ turn: inout Turn) throws {
         // A child that is cancelled before it starts has no parent yet, and no run id.
         guard workflow.parent == nil, !workflow.runID.isEmpty else { return }
+        var data = notice(turn)
         switch workflow.status {
         case .completed:
             guard turn.workflows.observer?.wantsCompletions(in: Tenant(owning: turn.key)) == true else { return }
             try notify(
-                .workflowCompleted, title: "The workflow \(workflow.name) has completed.", details: [], turn: &turn)
+                .workflowCompleted, title: "The workflow \(workflow.name) has completed.", data: data, turn: &turn)
         case .failed:
-            let details: [JSONValue.Member] = [
-                ("error", .string(workflow.error)), ("errorCode", .string(workflow.errorCode)),
-            ]
-            try notify(
-                .workflowFailed, title: "The workflow \(workflow.name) has failed.", details: details, turn: &turn)
+            data.error = workflow.error
+            data.errorCode = workflow.errorCode
+            try notify(.workflowFailed, title: "The workflow \(workflow.name) has failed.", data: data, turn: &turn)
         case .cancelled:
-            let details: [JSONValue.Member] = [("error", .string(workflow.error))]
+            data.error = workflow.error
             try notify(
-                .workflowCancelled, title: "The workflow \(workflow.name) was cancelled.", details: details,
-                turn: &turn)
+                .workflowCancelled, title: "The workflow \(workflow.name) was cancelled.", data: data, turn: &turn)
         case .running: break
         }
     }
 
     func notifyOfSuspension(_ suspension: Suspension, _ turn: inout Turn) throws {
-        let details: [JSONValue.Member] = [
-            ("error", .string(suspension.message)), ("errorCode", .string(suspension.code)),
-        ]
-        try notify(
-            .workflowSuspended, title: "The workflow \(workflow.name) is suspended.", details: details, turn: &turn)
+        var data = notice(turn)
+        data.error = suspension.message
+        data.errorCode = suspension.code
+        try notify(.workflowSuspended, title: "The workflow \(workflow.name) is suspended.", data: data, turn: &turn)
+    }
+
+    private func notice(_ turn: Turn) -> API.WorkflowNotice {
+        API.WorkflowNotice(workflowId: turn.key, workflow: workflow.name)
     }
 
     /// A change of an approval request.
@@ -80,60 +82,42 @@ struct WorkflowNotifier {
             let content = ApprovalContent(json: request.input)
         else { return }
         let groups = (0...Int(step.escalations)).map(request.approvers(after:))
-        var details: [JSONValue.Member] = [
-            ("approvalId", .string("\(turn.key)/\(step.number)")), ("step", .string(request.name)),
-            ("approvers", .string(groups.last?.truncated(toBytes: 1_000))),
-        ]
-        let text: [JSONValue.Member] =
-            content.kind.members + [
-                ("details", .string(content.details.truncated(toBytes: WorkflowNotifier.maximumDetailsSize))),
-                (
-                    "isTruncated",
-                    .bool(
-                        content.details.utf8.count > WorkflowNotifier.maximumDetailsSize
-                            || content.title.utf8.count > NotificationEvent.maximumTitleSize)
-                ),
-            ]
-        var title = content.title
-        let topic: NotificationEvent.BuiltInTopic
-        switch change {
-        case .opened:
-            topic = step.escalations == 0 ? .approvalRequested : .approvalEscalated
-            details += text + [("deadline", .time(step.dueAt))]
-        case .decided(let decision):
-            topic = .approvalDecided
-            details +=
-                text + [
-                    ("decision", decision.isApproved ? "approve" : "reject"), ("timedOut", .bool(decision.isTimedOut)),
-                    ("decidedBy", .string(decision.decidedBy?.truncated(toBytes: 1_000))),
-                    ("note", .string(decision.note?.truncated(toBytes: 2_000))),
-                    ("isEdited", .bool(decision.edited != nil)), ("resolution", .string(decision.resolution?.rawValue)),
-                ]
-        case .withdrawn:
-            topic = .approvalWithdrawn
-            // Channels need this notification to remove the request, so it must have nothing that the deletion erases.
-            if workflow.erasure.isDeleted {
-                title = NotificationEvent.deletedTitle
-                details = details + [("isDeleted", true)]
-            }
+        var notice = API.ApprovalRequestedNotice(
+            workflowId: turn.key, workflow: workflow.name, approvalId: "\(turn.key)/\(step.number)", step: request.name,
+            approvers: request.approvers(after: Int(step.escalations)).truncated(toBytes: 1_000), kind: .approval,
+            details: content.details.truncated(toBytes: WorkflowNotifier.maximumDetailsSize),
+            isTruncated: content.details.utf8.count > WorkflowNotifier.maximumDetailsSize
+                || content.title.utf8.count > NotificationEvent.maximumTitleSize,
+            deadline: step.dueAt)
+        if case .unknownOutcome(let error) = content.kind {
+            notice.kind = .unknownOutcome
+            notice.error = error
         }
         // In a shared conversation, a confirmation is for the sender of the message, who may not be the owner.
         let requester = request.approval?.rule == .requesterOnly ? try workflow.access.identity().ownerID : nil
-        try notify(
-            topic, title: title, details: details,
-            to: .readers(owner: requester ?? workflow.access.ownerID, approvers: groups),
-            turn: &turn)
+        let audience = NotificationAudience.readers(owner: requester ?? workflow.access.ownerID, approvers: groups)
+        switch change {
+        case .opened:
+            let topic: NotificationEvent.BuiltInTopic = step.escalations == 0 ? .approvalRequested : .approvalEscalated
+            try notify(topic, title: content.title, data: notice, to: audience, turn: &turn)
+        case .decided(let decision):
+            let data = API.ApprovalDecidedNotice(notice, decision: decision)
+            try notify(.approvalDecided, title: content.title, data: data, to: audience, turn: &turn)
+        case .withdrawn:
+            // Channels need this notification to remove the request, so it must have nothing that a deletion erases.
+            let data = API.ApprovalWithdrawnNotice(notice, isDeleted: workflow.erasure.isDeleted)
+            let title = data.isDeleted ? NotificationEvent.deletedTitle : content.title
+            try notify(.approvalWithdrawn, title: title, data: data, to: audience, turn: &turn)
+        }
     }
 
     private func publishesNotifications(_ turn: Turn) -> Bool { turn.workflows.observer != nil && !workflow.isInternal }
 
     private func notify(
-        _ topic: NotificationEvent.BuiltInTopic, title: String, details: [JSONValue.Member],
+        _ topic: NotificationEvent.BuiltInTopic, title: String, data: some APIValue,
         to audience: NotificationAudience? = nil, turn: inout Turn
     ) throws {
         guard publishesNotifications(turn) else { return }
-        let data = JSONValue.object(
-            [("workflowId", .string(turn.key)), ("workflow", .string(workflow.name))] + details)
         try turn.publish(
             NotificationEvent(topic, title: title, data: data, to: audience ?? .readers(owner: workflow.access.ownerID))
         )

@@ -11,8 +11,13 @@ package protocol APIValue: Codable, Sendable {}
 extension APIValue {
     /// The value as JSON.
     package var json: JSONValue {
-        // Encoding can fail only in a custom `encode(to:)`, and those of API values just forward to their members.
-        (try? JSONValue(encoding: self)) ?? .null
+        do {
+            return try JSONValue(encoding: self)
+        } catch {
+            // Only a custom `encode(to:)` can fail, and those of API values must just forward to their members.
+            assertionFailure("\(error)")
+            return .null
+        }
     }
 
     /// Decodes a value from UTF-8 JSON.
@@ -28,6 +33,9 @@ package protocol APIRequest: APIValue {
     /// The rules for the values of the fields. The default is none.
     static var constraints: [FieldConstraint] { get }
 
+    /// The rules that involve several fields. The default is none.
+    static var relations: [FieldRelation] { get }
+
     /// Whether fields that the type does not have are ignored. By default they are an error.
     static var ignoresUnknownFields: Bool { get }
 
@@ -37,6 +45,7 @@ package protocol APIRequest: APIValue {
 
 extension APIRequest {
     package static var constraints: [FieldConstraint] { [] }
+    package static var relations: [FieldRelation] { [] }
     package static var ignoresUnknownFields: Bool { false }
 
     package init(body: JSONValue?) throws(FieldError) { self = try (body ?? [:]).decoded(as: Self.self) }
@@ -49,6 +58,21 @@ package protocol APIEvent: APIValue {
 }
 
 extension API {
+    /// An amount of money in currency units. It is a JSON number that is written exactly and without an exponent.
+    package struct Amount: APIValue {
+        private let number: JSONValue
+
+        /// - Parameter decimal: The amount's digits, such as `0.000012`.
+        package init(decimal: String) { number = .number(decimal) }
+
+        package init(from decoder: any Decoder) throws { number = .number(try Double(from: decoder)) }
+
+        package func encode(to encoder: any Encoder) throws {
+            var container = encoder.singleValueContainer()
+            try container.encode(number)
+        }
+    }
+
     /// An event whose data has been encoded.
     package struct EncodedEvent: Sendable {
         package let name: String
@@ -76,10 +100,15 @@ package enum StringOr<Other: Codable & Sendable>: APIValue, JSONUnion {
 
     package init(from decoder: any Decoder) throws {
         let container = try decoder.singleValueContainer()
+        // A value that is not a string must have the other form.
         if let text = try? container.decode(String.self) {
             self = .string(text)
-        } else {
+            return
+        }
+        do {
             self = .other(try container.decode(Other.self))
+        } catch let error as FieldError {
+            throw error.allowingAString(for: decoder)
         }
     }
 
@@ -127,5 +156,27 @@ extension KeyedEncodingContainer {
     package mutating func encode<Value>(_ field: Nullable<Value>, forKey key: Key) throws {
         guard !field.isOmitted else { return }
         try encode(field.wrappedValue, forKey: key)
+    }
+}
+
+/// A field that is left out unless it is `true`.
+@propertyWrapper
+package struct OmittedIfFalse: Codable, Sendable, Hashable {
+    package var wrappedValue: Bool
+
+    package init(wrappedValue: Bool) { self.wrappedValue = wrappedValue }
+    package init(from decoder: any Decoder) throws { wrappedValue = try Bool(from: decoder) }
+    package func encode(to encoder: any Encoder) throws { try wrappedValue.encode(to: encoder) }
+}
+
+extension KeyedDecodingContainer {
+    package func decode(_: OmittedIfFalse.Type, forKey key: Key) throws -> OmittedIfFalse {
+        OmittedIfFalse(wrappedValue: try decodeIfPresent(Bool.self, forKey: key) ?? false)
+    }
+}
+
+extension KeyedEncodingContainer {
+    package mutating func encode(_ field: OmittedIfFalse, forKey key: Key) throws {
+        if field.wrappedValue { try encode(true, forKey: key) }
     }
 }

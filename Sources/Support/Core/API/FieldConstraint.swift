@@ -1,6 +1,6 @@
 /// A rule for the value of one field of a request.
 package struct FieldConstraint: Sendable {
-    package enum Rule: Sendable {
+    package indirect enum Rule: Sendable {
         /// The field may be missing, but it must not be `null`.
         case notNull
         /// A string, an array or an object must not be empty.
@@ -14,6 +14,8 @@ package struct FieldConstraint: Sendable {
         /// A regular expression for a string. It appears only in the schema. The request's handler checks the value,
         /// because it can explain the rule in words.
         case pattern(String)
+        /// A rule for each element of an array.
+        case each(Rule)
     }
 
     let field: String
@@ -40,22 +42,72 @@ extension FieldConstraint.Rule {
         case (.range(let range), .number) where !range.contains(value.doubleValue ?? .infinity):
             let bounds = [range.lowerBound, range.upperBound].map { JSONValue.number($0).jsonText }
             return "must be a number from \(bounds[0]) to \(bounds[1])"
+        case (.each(let rule), .array(let elements)):
+            return elements.lazy.compactMap(rule.violation).first.map { "has an element that \($0)" }
         default:
             return nil
         }
     }
 
-    /// Returns the JSON Schema keywords of the rule.
-    ///
-    /// - Parameter type: The JSON Schema type of the field, such as `string`.
-    func keywords(forType type: JSONValue?) -> [JSONValue.Member] {
+    /// Adds the rule to the schema of a value.
+    func describe(in notes: SampleNotes) {
         switch self {
-        case .notNull: []
-        case .notEmpty: [(type == "array" ? "minItems" : type == "object" ? "minProperties" : "minLength", 1)]
-        case .maximumLength(let limit): [("maxLength", .integer(limit))]
-        case .maximumCount(let limit): [("maxItems", .integer(limit))]
-        case .range(let range): [("minimum", .number(range.lowerBound)), ("maximum", .number(range.upperBound))]
-        case .pattern(let pattern): [("pattern", .string(pattern))]
+        case .notNull:
+            notes.canBeNull = false
+        case .notEmpty:
+            let type = notes.valueSchema["type"]
+            notes.keywords.append((type == "array" ? "minItems" : type == "object" ? "minProperties" : "minLength", 1))
+        case .maximumLength(let limit):
+            notes.keywords.append(("maxLength", .integer(limit)))
+        case .maximumCount(let limit):
+            notes.keywords.append(("maxItems", .integer(limit)))
+        case .range(let range):
+            notes.keywords += [("minimum", .number(range.lowerBound)), ("maximum", .number(range.upperBound))]
+        case .pattern(let pattern):
+            notes.keywords.append(("pattern", .string(pattern)))
+        case .each(let rule):
+            rule.describe(in: notes.element())
+        }
+    }
+}
+
+/// A rule that involves two fields of a request.
+package enum FieldRelation: Sendable {
+    /// At least one of the fields must have a value that is not empty.
+    case either(any CodingKey, or: any CodingKey, nextStep: String)
+    /// At most one of the fields may have a value.
+    case notBoth(any CodingKey, and: any CodingKey)
+
+    private static let emptyValues: [JSONValue] = [.null, "", []]
+
+    /// Returns the error if an object breaks the rule. Its path is relative to the object.
+    func violation(by object: JSONValue) -> FieldError? {
+        func value(_ field: any CodingKey) -> JSONValue { object[field.stringValue] ?? .null }
+        switch self {
+        case .either(let first, let second, let nextStep):
+            guard [value(first), value(second)].allSatisfy(FieldRelation.emptyValues.contains) else { return nil }
+            let reason = value(first) == .null ? "is missing" : "is empty"
+            return FieldError(path: first.stringValue, reason: reason, nextStep: nextStep)
+        case .notBoth(let first, let second):
+            guard value(first) != .null, value(second) != .null else { return nil }
+            return FieldError(
+                path: first.stringValue, reason: "cannot be combined with \"\(second.stringValue)\"",
+                nextStep: "Send only one of them.")
+        }
+    }
+
+    /// The JSON Schema of the objects that break the rule.
+    var violationSchema: JSONValue {
+        switch self {
+        case .either(let first, let second, _):
+            let empty: JSONValue = ["enum": .array(FieldRelation.emptyValues)]
+            return ["properties": .object([(first.stringValue, empty), (second.stringValue, empty)])]
+        case .notBoth(let first, let second):
+            let present: JSONValue = ["not": ["type": "null"]]
+            return [
+                "required": [.string(first.stringValue), .string(second.stringValue)],
+                "properties": .object([(first.stringValue, present), (second.stringValue, present)]),
+            ]
         }
     }
 }

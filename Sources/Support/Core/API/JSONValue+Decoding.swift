@@ -6,14 +6,24 @@ package struct FieldError: Error, Sendable, CustomStringConvertible {
     package var reason: String
     /// Advice on how to correct the field, if there is any besides the reason.
     package var nextStep: String?
+    /// The type of value that the field must have, such as `an object`, if it has another.
+    var expectedType: String?
 
     package var description: String { path.isEmpty ? "The body \(reason)." : "The field \"\(path)\" \(reason)." }
+}
+
+extension FieldError {
+    /// Adds a string to the expected types, if the error is about the type of the decoder's own value.
+    func allowingAString(for decoder: any Decoder) -> FieldError {
+        guard let decoder = decoder as? ValueDecoder, decoder.path == path, let expectedType else { return self }
+        return decoder.mismatch(expecting: "a string or \(expectedType)")
+    }
 }
 
 extension JSONValue {
     /// Decodes a value in the form that the HTTP API uses. This reverses ``init(encoding:)``.
     ///
-    /// The rules of every ``APIRequest`` in the value are checked before its fields are decoded.
+    /// The constraints and relations of every ``APIRequest`` in the value are checked.
     ///
     /// - Throws: ``FieldError`` for the first field that is missing, unknown or invalid.
     package func decoded<Value: Decodable>(as type: Value.Type) throws(FieldError) -> Value {
@@ -38,8 +48,12 @@ private struct ValueDecoder: Decoder, SingleValueDecodingContainer {
         FieldError(path: path, reason: reason, nextStep: nextStep)
     }
 
+    func mismatch(expecting type: String) -> FieldError {
+        FieldError(path: path, reason: "must be \(type), not \(value.kind)", expectedType: type)
+    }
+
     private func require<Found, Value>(_ found: Found?, _ expected: String) throws(FieldError) -> Value {
-        guard let found else { throw error("must be \(expected), not \(value.kind)") }
+        guard let found else { throw mismatch(expecting: expected) }
         return same(found, Value.self)
     }
 
@@ -50,20 +64,33 @@ private struct ValueDecoder: Decoder, SingleValueDecodingContainer {
         if type == String.self { return try require(value.stringValue, "a string") }
         if type == Bool.self { return try require(value.boolValue, "a boolean") }
         if type == Double.self { return try require(value.doubleValue, "a finite number") }
-        if type == Int.self { return try require(value.integerValue, "a 64-bit integer") }
+        if type == Int.self {
+            if case .number = value, value.integerValue == nil {
+                throw error("must be a whole number that fits in 64 bits")
+            }
+            return try require(value.integerValue, "a whole number")
+        }
         if type == Timestamp.self {
             guard let time = value.stringValue.flatMap(Timestamp.init(rfc3339:)) else {
                 throw error("is not a timestamp such as 2027-01-04T08:00:00Z")
             }
             return same(time, Value.self)
         }
+        guard let request = type as? any APIRequest.Type else { return try initialize(type) }
+        try check(request.constraints)
         var decoder = self
-        if let request = type as? any APIRequest.Type {
-            try check(request.constraints)
-            decoder.rejectsUnknownFields = !request.ignoresUnknownFields
+        decoder.rejectsUnknownFields = !request.ignoresUnknownFields
+        // A misspelled field is a better explanation than the relation that it breaks, so the fields come first.
+        let decoded = try decoder.initialize(type)
+        if let violation = request.relations.lazy.compactMap({ $0.violation(by: value) }).first {
+            throw member(violation.path, .null).error(violation.reason, nextStep: violation.nextStep)
         }
+        return decoded
+    }
+
+    private func initialize<Value: Decodable>(_ type: Value.Type) throws(FieldError) -> Value {
         do {
-            guard JSONValue.foundationScalars.contains(ObjectIdentifier(type)) else { return try Value(from: decoder) }
+            guard JSONValue.foundationScalars.contains(ObjectIdentifier(type)) else { return try Value(from: self) }
             return try JSONCoder.decode(type, from: value.jsonBytes[...])
         } catch {
             throw error as? FieldError ?? explain(error, of: type)
@@ -93,7 +120,7 @@ private struct ValueDecoder: Decoder, SingleValueDecodingContainer {
     }
 
     func container<Key: CodingKey>(keyedBy type: Key.Type) throws -> KeyedDecodingContainer<Key> {
-        guard let members = value.objectValue else { throw error("must be an object, not \(value.kind)") }
+        guard let members = value.objectValue else { throw mismatch(expecting: "an object") }
         if rejectsUnknownFields, let unknown = members.keys.filter({ Key(stringValue: $0) == nil }).min() {
             let names = SampleDecoder.cases(of: type).map(\.stringValue).joined(separator: ", ")
             throw member(unknown, .null).error(
@@ -103,7 +130,7 @@ private struct ValueDecoder: Decoder, SingleValueDecodingContainer {
     }
 
     func unkeyedContainer() throws -> any UnkeyedDecodingContainer {
-        guard let elements = value.arrayValue else { throw error("must be an array, not \(value.kind)") }
+        guard let elements = value.arrayValue else { throw mismatch(expecting: "an array") }
         return ArrayDecoder(decoder: self, elements: elements)
     }
 

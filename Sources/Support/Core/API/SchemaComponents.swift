@@ -27,6 +27,15 @@ package final class SchemaComponents {
         return notes.schema
     }
 
+    /// Requires the values of a type to also match another schema.
+    ///
+    /// The schema is added as a condition, which validators check and client generators ignore.
+    package func refine(_ type: (some Decodable).Type, with refinement: JSONValue) {
+        _ = schema(of: type)
+        components[ObjectIdentifier(type)]?.schema?.set("if", ["type": "object"])
+        components[ObjectIdentifier(type)]?.schema?.set("then", refinement)
+    }
+
     /// Records a type's schema in the decoder's notes, and returns a sample value if the type accepts one.
     func sample<Value: Decodable>(_ type: Value.Type, with decoder: SampleDecoder) -> Value? {
         if let union = type as? any JSONUnion.Type {
@@ -55,10 +64,14 @@ package final class SchemaComponents {
             return
         }
         if request?.ignoresUnknownFields ?? true { schema.set("additionalProperties", nil) }
+        if let relations = request?.relations, !relations.isEmpty {
+            // Client generators ignore `not`, whereas `anyOf` would make them split the type into several classes.
+            schema.set("not", ["anyOf": .array(relations.map(\.violationSchema))])
+        }
         components[id] = Component(name: name, schema: schema, sample: sample)
     }
 
-    /// Returns an unused name, such as `WorkflowStep` for `API.Workflow.Step`, or `nil` for a generic type.
+    /// Returns an unused name, such as `WorkflowTimes` for `API.Workflow.Times`, or `nil` for a generic type.
     private func name(for type: Any.Type) -> String? {
         let path = String(reflecting: type)
         guard !path.contains("<"), !path.hasPrefix("Swift.") else { return nil }

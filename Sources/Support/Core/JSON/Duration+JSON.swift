@@ -1,5 +1,6 @@
-// The standard library encodes a duration as the two halves of a 128-bit number, which is unreadable in JSON. People see
-// the inputs and outputs of steps, so the synthesized coders of this package's types use the overloads below instead.
+// The standard library encodes a duration as the two halves of a 128-bit number, which is unreadable in JSON. People
+// see the inputs and outputs of steps, so the synthesized coders of this package's types use the overloads below
+// instead.
 
 extension KeyedEncodingContainer {
     package mutating func encode(_ duration: Duration, forKey key: Key) throws {
@@ -30,16 +31,12 @@ private struct DurationText: Codable {
     init(_ duration: Duration) { self.duration = duration }
 
     init(from decoder: any Decoder) throws {
-        guard let text = try? decoder.singleValueContainer().decode(String.self) else {
-            // Earlier builds have stored the standard library's form.
-            duration = try Duration(from: decoder)
-            return
-        }
-        let parts = text.prefix { $0 != "s" }.split(separator: ".", maxSplits: 1)
-        let fraction = parts.dropFirst().first ?? ""
+        let text = try decoder.singleValueContainer().decode(String.self)
+        let parts = text.dropLast().split(separator: ".", maxSplits: 1, omittingEmptySubsequences: false)
+        let fraction = parts.count == 2 ? parts[1] : "0"
         let padding = DurationText.fractionDigits - fraction.count
-        guard let whole = parts.first, Int64(whole) != nil, padding >= 0,
-            let attoseconds = Int128(whole + fraction + String(repeating: "0", count: padding))
+        guard text.hasSuffix("s"), Int64(parts[0]) != nil, !fraction.isEmpty, padding >= 0,
+            let attoseconds = Int128(parts[0] + fraction + String(repeating: "0", count: padding))
         else {
             throw DecodingError.dataCorrupted(
                 .init(codingPath: decoder.codingPath, debugDescription: "expected a duration such as 90s"))

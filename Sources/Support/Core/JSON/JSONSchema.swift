@@ -64,7 +64,7 @@ final class SampleNotes {
     }
 
     private var kind = Kind.unknown
-    private var canBeNull = false
+    var canBeNull = false
     /// Whether the type may have more members than were recorded, because it rejected every sample.
     private var isOpen = false
     /// The names of all coding keys, if the value is an object.
@@ -72,7 +72,7 @@ final class SampleNotes {
     /// The index of the case being decoded and the number of cases, if the value is an enum with associated values.
     private var cases: (index: Int, count: Int)?
     /// The keywords that the constraints of a request add to the schema.
-    private var keywords: [JSONValue.Member] = []
+    var keywords: [JSONValue.Member] = []
 
     /// Records the schema of a scalar value.
     func note(scalar: JSONValue) { if case .unknown = kind { kind = .scalar(scalar) } }
@@ -136,10 +136,7 @@ final class SampleNotes {
     func apply(_ constraints: [FieldConstraint]) {
         for constraint in constraints {
             let notes = member(constraint.field, isRequired: false)
-            for rule in constraint.rules {
-                if case .notNull = rule { notes.canBeNull = false }
-                notes.keywords += rule.keywords(forType: notes.valueSchema["type"])
-            }
+            for rule in constraint.rules { rule.describe(in: notes) }
         }
     }
 
@@ -159,7 +156,7 @@ final class SampleNotes {
             })
     }
 
-    private var valueSchema: JSONValue {
+    var valueSchema: JSONValue {
         switch kind {
         case .unknown: [:]
         case .scalar(let schema): schema

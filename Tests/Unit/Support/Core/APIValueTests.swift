@@ -43,6 +43,11 @@ import Testing
         (#"{}"#, "lines", "is missing"), (#"{"lines":[],"line":1}"#, "line", "is unknown"),
         (#"{"lines":[{"article":"a"},{"article":7}]}"#, "lines[1].article", "must be a string, not a number"),
         (#"{"lines":[{"article":"a","parts":[{"x":1}]}]}"#, "lines[0].parts[0].x", "is unknown"),
+        (
+            #"{"lines":[{"article":"a","parts":[5]}]}"#, "lines[0].parts[0]",
+            "must be a string or an object, not a number"
+        ),
+        (#"{"lines":[],"count":1.5}"#, "count", "must be a whole number that fits in 64 bits"),
         (#"{"lines":[],"size":"huge"}"#, "size", #"cannot be "huge""#),
         (#"{"lines":[],"due":5}"#, "due", "is not a timestamp such as 2027-01-04T08:00:00Z"),
         (#"{"lines":[],"count":null}"#, "count", "must not be null"),
@@ -77,5 +82,42 @@ import Testing
         let bytes = try MessageCoding.encode(Limit(timeout: duration))
         #expect(try JSONValue(parsing: bytes) == ["timeout": .string(text)])
         #expect(try MessageCoding.decode(Limit.self, from: bytes).timeout == duration)
+    }
+
+    @Test(arguments: [".5s", "5.s", "90", "5sec", "s", "1.-5s", "1.2.3s"])
+    func malformedDurationIsRefused(text: String) {
+        struct Limit: Codable { var timeout: Duration }
+        #expect(throws: OrchestraError.self) {
+            try MessageCoding.decode(Limit.self, from: Bytes(#"{"timeout":"\#(text)"}"#.utf8))
+        }
+    }
+
+    struct Payment: APIRequest {
+        var card: String?
+        var vouchers: [Int]?
+
+        static var constraints: [FieldConstraint] { [FieldConstraint(CodingKeys.vouchers, .each(.range(1...9)))] }
+
+        static var relations: [FieldRelation] {
+            [
+                .either(CodingKeys.card, or: CodingKeys.vouchers, nextStep: "Pay."),
+                .notBoth(CodingKeys.card, and: CodingKeys.vouchers),
+            ]
+        }
+    }
+
+    @Test(arguments: [
+        ("{}", "card"), (#"{"card":"","vouchers":null}"#, "card"), (#"{"vouchers":[]}"#, "card"),
+        (#"{"card":"1","vouchers":[1]}"#, "card"), (#"{"crad":"1"}"#, "crad"), (#"{"vouchers":[1,10]}"#, "vouchers"),
+        (#"{"card":"1","vouchers":null}"#, nil), (#"{"vouchers":[1]}"#, nil),
+    ])
+    func relationsAndElementsAreChecked(text: String, invalidField: String?) throws {
+        let body = try JSONValue(parsing: text)
+        guard let invalidField else {
+            _ = try Payment(body: body)
+            return
+        }
+        let error = #expect(throws: FieldError.self) { try Payment(body: body) }
+        #expect(error?.path == invalidField)
     }
 }
