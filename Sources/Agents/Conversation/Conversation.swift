@@ -120,13 +120,13 @@ public struct Conversation: Workflow, InternalProperties {
     /// Runs a task on a worker as one step, and returns the reply.
     ///
     /// - Parameter handler: The name of the task handler. The default is the active agent.
-    func execute<Task: ConversationTask>(
-        _ task: Task, on handler: String? = nil, step: String, context: WorkflowContext
-    ) async throws -> Task.Reply {
+    func execute<Work: ConversationTask>(
+        _ task: Work, on handler: String? = nil, step: String, context: WorkflowContext
+    ) async throws -> Work.Reply {
         let output = try await context.executeTask(
-            Task.kind, on: handler ?? activeAgent, input: MessageCoding.text(task), step: step,
+            Work.kind, on: handler ?? activeAgent, input: MessageCoding.text(task), step: step,
             timeout: max(timeout ?? .zero, Conversation.stepTimeout), retry: retry)
-        return try Task.decode(output)
+        return try Work.decode(output)
     }
 }
 

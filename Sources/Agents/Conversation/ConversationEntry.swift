@@ -82,6 +82,14 @@ enum ConversationEntry: Sendable {
         var result: ToolResult {
             ToolResult(outcome: outcome, content: MessageContent(body.message.parts), citations: body.message.citations)
         }
+
+        /// The result with a note in place of its content.
+        var withoutContent: CallResult {
+            var shortened = self
+            shortened.body = StoredMessage(
+                ChatMessage(.tool, "(The result could not be stored.)", toolCallID: body.message.toolCallID))
+            return shortened
+        }
     }
 
     struct Summary: Codable, Sendable {

@@ -41,6 +41,9 @@ struct ConversationTurn {
     private var transcript: TranscriptWriter
     /// The decisions of middleware that are written with the next entry.
     private var pendingDecisions: [MiddlewareDecision] = []
+    /// The results of tool calls that could not be written, usually because of their size.
+    private var unwrittenResults: [ConversationEntry.CallResult] = []
+    /// Enforces the agent's limits. It is `nil` until a model has responded.
     private var loop: ToolLoop?
 
     init(conversation: Conversation, message incoming: Conversation.IncomingMessage, context: WorkflowContext) {
@@ -82,11 +85,12 @@ struct ConversationTurn {
     }
 
     private mutating func recordFailure(_ error: OrchestraError) async throws {
-        var entries: [ConversationEntry] = []
+        // Without their outcomes, a later turn could repeat calls that have taken effect.
+        var entries = unwrittenResults.map { ConversationEntry.toolResult($0.withoutContent) }
         // After a handoff, the input of an omitted turn would otherwise remain next to the note about its tool calls.
         if inputReview == .pending, loop != nil {
             let omitted = StoredMessage(.user(ConversationTurn.omittedMessage))
-            entries = inputs.indices.map { .inputReplacement(.init(body: omitted, position: $0)) }
+            entries += inputs.indices.map { .inputReplacement(.init(body: omitted, position: $0)) }
         }
         let failure = ConversationEntry.Failure(
             replyTo: messageID, reason: error.message, cause: error.causeCode, disclosure: disclosure(after: error),
@@ -232,8 +236,13 @@ struct ConversationTurn {
             actions, plans: plans, number: round, conversation: conversation, context: context)
         usage = calls.results.reduce(usage) { $0 + $1.usage }
         // The model must also learn about interrupted calls, because they may have had effects.
-        try await transcript.append(
-            calls.results.map(ConversationEntry.toolResult), step: "round \(round)", context: context)
+        do {
+            try await transcript.append(
+                calls.results.map(ConversationEntry.toolResult), step: "round \(round)", context: context)
+        } catch let error as OrchestraError {
+            unwrittenResults = calls.results
+            throw error
+        }
         if let interruption = calls.interruption { throw interruption }
         if let successor = calls.results.lazy.compactMap(\.handoffTarget).first {
             conversation.successor = successor

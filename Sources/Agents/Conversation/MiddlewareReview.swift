@@ -45,7 +45,8 @@ struct MiddlewareReview {
                 approval, MiddlewareReview.title(of: task, conversation.activeAgent),
                 authorizes: action ?? "\(step), again", step: "approval in \(step)")
             guard answer.isApproved else {
-                verdict = .reject(reason: answer.rejection)
+                // The outcome of a rejected call already tells the model that it was rejected.
+                verdict = .reject(reason: task.stage == .toolCall ? answer.rejectionReason : answer.rejection)
                 decisions.append(
                     MiddlewareDecision(
                         middleware: approval.middleware, stage: task.stage, decision: .rejected,

@@ -42,8 +42,8 @@ struct TranscriptWriter {
         let entries = try new.map { try $0.offloaded(context) }
         count = try await context.write(
             entries, after: digest == nil ? nil : count,
-            behind: { [hasEarlierTurns] in hasEarlierTurns && $0.endsTurn },
-            void: { .reset(discarded: $0) }, step: step)
+            following: { [hasEarlierTurns] in hasEarlierTurns && $0.endsTurn },
+            discarding: { .reset(discarded: $0) }, step: step)
         let bodies = try CanonicalJSON.encode(entries.compactMap(\.body))
         digest = StepRequest.digest(of: Array((digest ?? "").utf8) + bodies)
     }

@@ -74,8 +74,11 @@ extension MCPServer {
         if let missing = entries.flatMap({ $0.only ?? [] }).first(where: { !availableNames.contains($0) }) {
             throw OrchestraError(.badConfiguration, "The MCP server \"\(name)\" has no tool \"\(missing)\".")
         }
-        return zip(available, ServerTools.sanitizedNames(availableNames)).compactMap { tool, shownName in
-            guard let policy = ServerTools.policy(of: tool.definition.name, among: entries) else { return nil }
+        let selected = available.compactMap { tool in
+            ServerTools.policy(of: tool.definition.name, among: entries).map { (tool: tool, policy: $0) }
+        }
+        return zip(selected, ServerTools.sanitizedNames(selected.map(\.tool.definition.name))).map { entry, shownName in
+            let (tool, policy) = entry
             var definition = tool.definition
             definition.name = shownName
             let kind = AgentTool.Kind.executable { text throws(OrchestraError) in

@@ -58,12 +58,12 @@ package struct TaskHandler: Sendable {
     }
 
     /// Adds the operation for a kind of task that conversations send.
-    mutating func handle<Task: ConversationTask>(
-        _: Task.Type, with operation: @escaping @Sendable (Task, AgentContext) async throws -> Task.Reply
+    mutating func handle<Work: ConversationTask>(
+        _: Work.Type, with operation: @escaping @Sendable (Work, AgentContext) async throws -> Work.Reply
     ) {
-        operations[Task.kind] = { context in
-            let task = try MessageCoding.decode(Task.self, from: Bytes(context.input.utf8))
-            return try Task.encode(await operation(task, context.working(for: task.origin)))
+        operations[Work.kind] = { context in
+            let task = try MessageCoding.decode(Work.self, from: Bytes(context.input.utf8))
+            return try Work.encode(await operation(task, context.working(for: task.origin)))
         }
     }
 

@@ -1,3 +1,4 @@
+import Logging
 import OrchestraCore
 import OrchestraKernel
 import OrchestraModels
@@ -153,7 +154,7 @@ struct ToolCallRun {
                 plannedKind: kind, approvals: approvals, resolution: resolution, origin: conversation.origin)
             switch try await send(task, to: execution.handler, step: step) {
             case .ended(let result, let notifications):
-                if !notifications.isEmpty { try await context.publish(notifications, step: "notifications of \(step)") }
+                try await publish(notifications, step: "notifications of \(step)")
                 return result
             case .needsApproval(let approval):
                 // The text that the approver sees must be the text that runs. It is the canonical form of the same
@@ -168,7 +169,12 @@ struct ToolCallRun {
                 // The requester sees the error, so it passes through the same middleware as a result.
                 let shown = try await review(
                     ToolResult(outcome: .unknown, content: "\(error)"), named: "the error of \(step)")
-                let answer = try await requestResolution(error: shown.content.text, step: step)
+                let answer: Approval
+                do {
+                    answer = try await requestResolution(error: shown.content.text, step: step)
+                } catch let error as OrchestraError {
+                    return .unknown("No operator could be asked. \(error.message)")
+                }
                 guard let choice = answer.resolution else { return .unknown("No operator resolved it in time.") }
                 resolution = ToolTask.Resolution(choice: choice, run: run, note: answer.note)
             }
@@ -200,11 +206,9 @@ struct ToolCallRun {
     private func send(_ task: ToolTask, to handler: String?, step: String) async throws -> ToolTask.Reply {
         do {
             return try await conversation.execute(task, on: handler, step: step, context: context)
-        } catch let error as OrchestraError where [.stepTimedOut, .agentFailed].contains(error.code) {
+        } catch let error as OrchestraError {
             // The worker would only have recorded the person's answer, so asking again would not help.
-            if let resolution = task.resolution, resolution.choice == .failed {
-                return .ended(result: resolution.failure)
-            }
+            if let result = task.resolution?.result { return .ended(result: result) }
             switch task.plannedKind {
             case .readOnly: return .ended(result: .failed(error.message))
             case .idempotent: return .ended(result: .unknown(error.message))
@@ -213,12 +217,22 @@ struct ToolCallRun {
         }
     }
 
+    /// Publishes the notifications of a call that has ended. A failure to do so must not change the call's outcome.
+    private func publish(_ notifications: [NotificationEvent], step: String) async throws {
+        guard !notifications.isEmpty else { return }
+        do {
+            try await context.publish(notifications, step: step)
+        } catch let error as OrchestraError {
+            context.logger.warning("Could not publish the notifications of a tool", metadata: ["error": "\(error)"])
+        }
+    }
+
     /// Asks the group that last approved the call, or else the operators, what became of it.
     private func requestResolution(error: String, step: String) async throws -> Approval {
         let requirement = approvals.last { $0.rule != .requesterOnly }
-        var content = ApprovalContent(
-            title: "It is unknown whether this was done: \(call.name).", details: call.arguments)
-        content.error = error.truncated(toBytes: 2_000)
+        let content = ApprovalContent(
+            title: "It is unknown whether this was done: \(call.name).", details: call.arguments,
+            unknownOutcome: error.truncated(toBytes: 2_000))
         return try await context.requestApproval(
             content, approvers: requirement?.approvers ?? ToolCallRun.defaultResolvers,
             timeout: ToolCallRun.resolutionTimeout, onTimeout: .reject,

@@ -93,13 +93,13 @@ public struct WorkflowContext: Sendable {
     ///     earlier execution.
     ///   - isEnd: A predicate that identifies the last entry before this write. It is used only if `count` is `nil`. If
     ///     the same entries already follow that entry, they are not written again.
-    ///   - void: A closure that creates an entry to invalidate a range of earlier entries. If the list is longer than
-    ///     expected, that entry is written before `entries`.
+    ///   - discard: A closure that creates an entry to invalidate a range of earlier entries. If the list is longer
+    ///     than expected, that entry is written before `entries`.
     ///   - step: The step's name.
     /// - Returns: The new length of the list.
     package func write<Entry: Codable & Sendable>(
-        _ entries: [Entry], after count: Int? = nil, behind isEnd: (@Sendable (Entry) -> Bool)? = nil,
-        void: (@Sendable (Range<Int>) -> Entry)? = nil, step: String
+        _ entries: [Entry], after count: Int? = nil, following isEnd: (@Sendable (Entry) -> Bool)? = nil,
+        discarding discard: (@Sendable (Range<Int>) -> Entry)? = nil, step: String
     ) async throws -> Int {
         let encoded = try entries.map { entry throws(OrchestraError) in try MessageCoding.encode(entry) }
         // A turn can write 16 MiB, and earlier steps of the same turn may have used 5 MiB of that.
@@ -125,8 +125,8 @@ public struct WorkflowContext: Sendable {
                     }
                     count = place
                 }
-                if let count, let void, present > count {
-                    try turn.append(MessageCoding.encode(void(count..<present)), toList: list.name)
+                if let count, let discard, present > count {
+                    try turn.append(MessageCoding.encode(discard(count..<present)), toList: list.name)
                 }
                 for entry in new {
                     try turn.holdBlobs(in: entry)
@@ -335,7 +335,7 @@ public struct WorkflowContext: Sendable {
     public func continueAsNew(with workflow: some Workflow) async throws -> Never {
         guard hostServices == nil else {
             throw OrchestraError(
-                .invalidArgument, "The workflow of an agent cannot continue as new.",
+                .invalidArgument, "A workflow that runs inside another, as an agent's does, cannot continue as new.",
                 nextStep: "Run the long part in a child workflow.")
         }
         var request = StepRequest("\u{0}continueAsNew", kind: .continueAsNew)

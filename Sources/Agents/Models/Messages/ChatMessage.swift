@@ -166,6 +166,9 @@ public enum ToolOutcome: String, Codable, Sendable, Hashable, CaseIterable {
     /// The tool has returned a result, or a person has confirmed that the call took effect.
     case succeeded
     /// The call has had no effect, because it was invalid, exceeded a limit or ended with an error.
+    ///
+    /// For a call of an agent or a workflow, it means only that there is no answer. Its steps have their own outcomes,
+    /// and may have had effects.
     case failed
     /// The call did not run, because an approver or a middleware refused it, or because its approval timed out.
     case rejected

@@ -118,12 +118,18 @@ package struct ApprovalContent: Codable, Sendable, Hashable {
     /// For a tool call, the agent and the tool as `AGENT/TOOL`.
     package var tool: String?
     /// For a request about an unknown outcome, the error that has left the outcome unknown.
-    package var error: String?
+    private var error: String?
 
     package init(title: String, details: String, tool: String? = nil) {
         self.title = title
         self.details = details
         self.tool = tool
+    }
+
+    /// Creates the content of a request about an outcome that an error has left unknown.
+    package init(title: String, details: String, unknownOutcome error: String) {
+        self.init(title: title, details: details)
+        self.error = error
     }
 
     var kind: ApprovalRequest.Kind { error.map { .unknownOutcome(error: $0) } ?? .approval }

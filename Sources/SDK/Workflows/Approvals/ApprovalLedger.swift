@@ -53,6 +53,7 @@ struct ApprovalLedger: Sendable {
     /// - Parameter journal: The encoded journal.
     func pastDecisions(in journal: [Bytes]) -> [PastDecision] {
         guard let index = pastDecisionsEntry.map(Int.init), journal.indices.contains(index) else { return [] }
+        // The decisions are only background for an approver, so an unreadable entry must not hide the request.
         guard case .decisionsInherited(let decisions) = try? JournalEntry(json: journal[index]) else { return [] }
         return decisions
     }
@@ -74,12 +75,12 @@ struct ApprovalLookup {
 
     private var pendingSteps: [PendingStep] { execution.steps.pending.filter { $0.kind == .approval } }
 
-    var pendingRequests: [ApprovalRequest] {
+    func pendingRequests() throws -> [ApprovalRequest] {
         let steps = pendingSteps
         let past = steps.isEmpty ? [] : workflow.approvals.pastDecisions(in: journal)
-        return steps.compactMap { waiting in
+        return try steps.compactMap { waiting in
             guard journal.indices.contains(Int(waiting.entry)),
-                let step = try? JournalEntry(json: journal[Int(waiting.entry)]).step
+                let step = try JournalEntry(json: journal[Int(waiting.entry)]).step
             else { return nil }
             return ApprovalRequest(
                 step, waiting, workflow: key, requester: workflow.access.requesterName, pastDecisions: past)
@@ -93,7 +94,7 @@ struct ApprovalLookup {
     func number(of find: FindApproval) throws -> Int {
         if let step = pendingSteps.first(where: { $0.name == find.step }) {
             guard !workflow.approvals.isReused(step.name) else {
-                let details = pendingRequests.first { $0.step == step.name }?.details ?? ""
+                let details = try pendingRequests().first { $0.step == step.name }?.details ?? ""
                 throw OrchestraError(
                     .conflict,
                     "The request \"\(step.name)\" replaces an earlier request with the same name. It now shows: "
@@ -104,10 +105,10 @@ struct ApprovalLookup {
         }
         // A late approver gets the number of the decided request. Submitting to it returns an error that names the
         // approver who decided.
-        let steps = journal.dropFirst(Int(execution.firstEntry)).lazy.compactMap {
-            try? JournalEntry(json: $0).step
+        for entry in journal.dropFirst(Int(execution.firstEntry)) {
+            guard let step = try JournalEntry(json: entry).step else { continue }
+            if step.name == find.step, step.kind == .approval { return step.number }
         }
-        if let step = steps.first(where: { $0.name == find.step && $0.kind == .approval }) { return step.number }
         guard workflow.isRunning else {
             let reason = workflow.error.map { ": \($0)" } ?? "."
             throw OrchestraError(

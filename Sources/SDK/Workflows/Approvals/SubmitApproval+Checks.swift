@@ -6,18 +6,13 @@ import OrchestraRecords
 extension SubmitApproval {
     /// Returns the decision as it is journaled.
     ///
-    /// - Parameter step: The pending approval step that the command names, or `nil` if there is none.
-    /// - Throws: ``OrchestraError`` if the request is not pending, if the sender may not decide it, or if the decision
-    ///   does not fit it.
-    func checkedDecision(on step: PendingStep?, of workflow: WorkflowInstance, turn: inout Turn) async throws
+    /// - Parameter step: The pending approval step that the command names.
+    /// - Throws: ``OrchestraError`` if the sender may not decide the request, or if the decision does not fit it.
+    func checkedDecision(on step: PendingStep, of workflow: WorkflowInstance, turn: inout Turn) async throws
         -> Approval
     {
         let caller = turn.identity
-        guard !workflow.isVacant else { throw WorkflowInstance.notFound(turn.key) }
-        if !caller.has(.decide) { try workflow.authorize(caller, to: .read, key: turn.key) }
-        guard let step, step.kind == .approval, let request = try turn.request(of: step) else {
-            throw try await notPendingError(turn)
-        }
+        guard let request = try turn.request(of: step) else { throw try await notPendingError(turn) }
         if caller.isRestricted {
             let requester = try workflow.access.identity()
             let linked = try await turn.workflows.observer?.linkedUsers(of: requester.requesters, &turn) ?? []
@@ -59,7 +54,7 @@ extension SubmitApproval {
     }
 
     /// Returns the error for a request that is not pending. It names the approver who decided it.
-    private func notPendingError(_ turn: Turn) async throws -> OrchestraError {
+    func notPendingError(_ turn: Turn) async throws -> OrchestraError {
         var name: String?
         for entry in try await turn.journalEntries(from: 0) {
             // After a reset, the same name belongs to a different request.
@@ -67,6 +62,7 @@ extension SubmitApproval {
             if let step = entry.step {
                 if step.number == self.step, step.kind == .approval { name = step.name }
             } else if let completion = entry.completion, let name, completion.step == name {
+                // A step that has failed has no decision.
                 let approval: Approval? = try? completion.decoded()
                 let approver = approval?.decidedBy.map { " by \($0)" } ?? ""
                 var verdict = approval?.isApproved == true ? "approved" : "rejected"

@@ -8,7 +8,8 @@ extension AgentContext {
     /// Creates the context of a task outside a worker.
     init(input: String = "", attempt: Int = 1, cluster: OrchestraClient = .unconnected) {
         self.init(
-            taskID: "c/0", workflowID: "c", input: input, attempt: attempt, kernel: Kernel(), deadline: .now + .seconds(60),
+            taskID: "c/0", workflowID: "c", input: input, attempt: attempt, kernel: Kernel(),
+            deadline: .now + .seconds(60),
             cluster: cluster)
     }
 }

@@ -68,16 +68,30 @@ import Testing
         }
     }
 
-    struct Look: Tool {
-        static let description = "Looks for a text in an index that is down."
-        var text: String
+    /// Returns a result that is just too small for the blob store.
+    struct Dump: Tool {
+        static let description = "Returns a long text."
+        var page: Int
 
         func policy() -> ToolPolicy { .readOnly }
-        func run(_ context: ToolContext) throws -> String { throw OrchestraError(.unavailable, "The index is down.") }
+        func run(_ context: ToolContext) -> String { String(repeating: "x", count: 650_000) }
+    }
+
+    /// Returns the ids of more than half of the blobs that a workflow may mention.
+    struct Upload: Tool {
+        static let description = "Uploads files."
+        var batch: Int
+
+        func policy() -> ToolPolicy { .idempotentPerCall }
+
+        func run(_ context: ToolContext) -> String {
+            let padding = String(repeating: "0", count: 58)
+            return (10_000..<16_000).map { "blob_\(padding)\(batch)\($0)" }.joined(separator: " ")
+        }
     }
 
     private static let tools: [AgentTool] = [
-        .tool(Book.self, isPublic: true), .tool(Look.self),
+        .tool(Book.self, isPublic: true),
         .tool(Say.self, isPublic: true), .tool(Wire.self, isPublic: true), .tool(Bank.Pay.self, isPublic: true),
     ]
 
@@ -148,6 +162,14 @@ import Testing
         #expect(try await outcomes(of: run.id, in: cluster) == [.succeeded])
     }
 
+    @Test func modelReadsOnceThatAnApproverHasRejectedTheCall() async throws {
+        let gate = Middleware.toolCall("gate") { _, _ in .requireApproval(approvers: "lead", timeout: .hours(1)) }
+        let cluster = try await makeCluster(middleware: [gate])
+        let run = try await ask(#"say {"text":"hello"}"#, in: cluster)
+        try await cluster.client.submitApproval(cluster.pendingRequest(), Approval(isApproved: false, note: "No."))
+        #expect(try await run.result() == "Rejected. The call was not allowed. No.")
+    }
+
     @Test func callsThatEndedBeforeACancellationKeepTheirOutcomes() async throws {
         let calls = [
             ToolCall(id: "1", name: "say", arguments: #"{"text":"hello"}"#),
@@ -160,6 +182,41 @@ import Testing
         _ = try await cluster.pendingRequest()
         try await run.cancel()
         #expect(try await outcomes(of: run.id, in: cluster) == [.succeeded, .interrupted])
+    }
+
+    @Test func callsKeepTheirOutcomesIfTheirResultsAreTooLargeForTheTranscript() async throws {
+        let calls = (1...17).map { ToolCall(id: "\($0)", name: "dump", arguments: #"{"page":\#($0)}"#) }
+        let model = ScriptedModel(answering: { _ in ChatMessage(.assistant, "", toolCalls: calls) })
+        let cluster = try await TestCluster(
+            Application(agents: [Agent("clerk", instructions: "", tools: [.tool(Dump.self)])]), model: model)
+        let run = try await ask("Go.", in: cluster)
+        await expectError(.workflowFailed) { _ = try await run.result() }
+        let recorded = try await outcomes(of: run.id, in: cluster)
+        #expect(recorded == calls.map { _ in .succeeded })
+    }
+
+    @Test func callWhoseResultCannotBeJournaledHasNotFailed() async throws {
+        let calls = (1...2).map { ToolCall(id: "\($0)", name: "upload", arguments: #"{"batch":\#($0)}"#) }
+        let model = ScriptedModel(answering: { request in
+            request.messages.last?.role == .user ? ChatMessage(.assistant, "", toolCalls: calls) : .assistant("Done.")
+        })
+        let cluster = try await TestCluster(
+            Application(agents: [Agent("clerk", instructions: "", tools: [.tool(Upload.self)])]), model: model)
+        let run = try await ask("Go.", in: cluster)
+        _ = try await run.result()
+        #expect(try await Set(outcomes(of: run.id, in: cluster)) == [.succeeded, .unknown])
+    }
+
+    @Test func recordedUnknownOutcomeIsReplayedAsUnknown() async throws {
+        let original = try await makeCluster()
+        let run = try await ask(#"wire {"account":"a"}"#, in: original)
+        _ = try await run.result()
+        let cluster = try await TestCluster(
+            replaying: original.client.recordedRun(of: run.id),
+            in: Application(agents: [Agent("clerk", instructions: "", tools: Self.tools)]))
+        try await cluster.replay(original.client.recordedRun(of: run.id))
+        let id = try #require(try await cluster.client.workflows().workflows.first).workflowID
+        #expect(try await outcomes(of: id, in: cluster) == [.unknown])
     }
 
     @Test func modelCallCanBeInspectedWhileItsToolWaitsForApproval() async throws {
@@ -204,17 +261,6 @@ import Testing
         _ = try await ask(#"wire {"account":"a"}"#, in: cluster)
         let kind = try await cluster.pendingRequest().kind
         #expect(kind != .approval && !"\(kind)".contains("The bank"))
-    }
-
-    @Test func failedLookupWithChangedArgumentsAsksNobody() async throws {
-        let redaction = Middleware.toolCall("redaction") { _, _ in
-            .change(#"{"text":"[name]"}"#)
-        }
-        let cluster = try await makeCluster(middleware: [redaction])
-        let run = try await ask(#"look {"text":"Ada"}"#, in: cluster)
-        _ = try await run.result()
-        #expect(try await !cluster.client.history(of: run.id).steps.contains { $0.request.kind == .approval })
-        #expect(try await outcomes(of: run.id, in: cluster) == [.unknown])
     }
 
     @Test func failedResolutionFreesTheEffectAndItsBudget() async throws {

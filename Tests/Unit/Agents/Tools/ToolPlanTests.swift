@@ -20,7 +20,9 @@ import Testing
             }
         }
 
-        func run(_ context: ToolContext) throws -> String { throw OrchestraError(.unavailable, "The database is down.") }
+        func run(_ context: ToolContext) throws -> String {
+            throw OrchestraError(.unavailable, "The database is down.")
+        }
 
         func reconcile(_ context: ToolContext) throws -> EffectOutcome<String> {
             throw OrchestraError(.unavailable, "The database is down.")
