@@ -152,13 +152,12 @@ public struct Schedule: Workflow, InternalProperties {
                 timeout: .days(365))
         }
         var schedule = self
-        var lastFailure = ""
+        var lastFailure: OrchestraError?
         let catchUp = catchUp ?? (overlap == .queue ? .all : .once)
         var handled = lastTime ?? context.now
         for round in 1...Schedule.rounds {
             guard let next = times.next(after: handled) else { return "The schedule has no future start time." }
-            context.setCustomStatus("starts \(workflow) at \(next.rfc3339)\(lastFailure)")
-            try await context.sleep(until: next, step: "time \(round)")
+            try await wait(until: next, after: lastFailure, step: "time \(round)", context: context)
             let isMissed = context.now > next.advanced(by: Schedule.tolerance)
             handled = next
             if isMissed, catchUp == .skip {
@@ -173,14 +172,27 @@ public struct Schedule: Workflow, InternalProperties {
             }
             do {
                 try await schedule.startWorkflow(context, round: round)
-                lastFailure = ""
+                lastFailure = nil
             } catch let error as OrchestraError {
                 context.logger.warning("A schedule could not start its workflow.", metadata: ["error": "\(error)"])
-                lastFailure = "; the previous start failed: \(error.message)"
+                lastFailure = error
             }
         }
         schedule.lastTime = handled
         try await context.continueAsNew(with: schedule)
+    }
+
+    /// Waits for a start time, and reports it to people in the status and to programs in the search attributes.
+    private func wait(until time: Timestamp, after failure: OrchestraError?, step: String, context: WorkflowContext)
+        async throws
+    {
+        let problem = failure.map { "; the previous start failed: \($0.message)" } ?? ""
+        context.setCustomStatus("starts \(workflow) at \(time.rfc3339)\(problem)")
+        try context.setSearchAttribute(time.rfc3339, for: "nextStart")
+        try context.setSearchAttribute(failure == nil ? nil : "failed", for: "previousStart")
+        // Removing an attribute cannot fail.
+        defer { try? context.setSearchAttribute(nil, for: "nextStart") }
+        try await context.sleep(until: time, step: step)
     }
 
     /// Starts the workflow for one start time, as the overlap policy allows.

@@ -66,7 +66,7 @@ async function loadTree(id, view, room, isChild) {
   const earlier = members.filter(member => !steps.some(step => step.workflowId === member.workflowId)).slice(-maximumChildren)
     .map(member => ({...member, kind: 'workflow', status: 'completed', isEarlier: true}));
   calls.forEach((call, index) => {
-    const step = steps.find(step => /^model \d+$/.test(step.name) && !step.call && step.startedAt <= call.startedAt && call.startedAt <= step.finishedAt && step.model);
+    const step = steps.find(step => step.task === 'modelRequest' && !step.call && step.startedAt <= call.startedAt && call.startedAt <= step.finishedAt && step.model);
     const {agent: target, startedAt, attempts, model} = call, finishedAt = new Date(Date.parse(startedAt) + call.milliseconds).toISOString();
     if (step) step.call = call;
     else earlier.push({name: `model call ${index + 1}`, kind: 'agent', status: 'completed', target, queuedAt: startedAt, startedAt, finishedAt, attempts, model, call, isEarlier: true});
@@ -110,7 +110,7 @@ function draw(root, view) {
   const {acceptedAt, startedAt, finishedAt} = root.times ?? {}, {agent, ...attributes} = root.searchAttributes ?? {};
   const requests = all.flatMap(({steps}) => steps).map(step => step.approvalRequest).filter(Boolean);
   const output = root.result?.output, steps = all.flatMap(({steps}) => steps);
-  const isChat = root.workflow === 'conversation' && root.steps.some(step => step.name === 'message') && !isOver(root);
+  const isChat = root.workflow === 'conversation' && root.steps.some(step => step.kind === 'signal' && step.target === 'message') && !isOver(root);
   const input = async () => {
     const text = pretty((await api(`${workflowPath(id)}/inputs`, {signal: view.signal})).input);
     return text !== '{}' && [h('h2', {}, 'Input'), h('pre', {tabindex: 0}, text)];

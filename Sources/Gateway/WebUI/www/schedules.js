@@ -8,9 +8,13 @@ export function open(main, {query, signal}) {
   /// The input of each schedule. It is missing if the user may not read inputs.
   const inputs = new Map();
   const change = (id, what) => api(`${workflowPath(id)}/${what}`, {method: 'POST'}).then(load);
-  const nextStart = ({customStatus: text}) => {
-    const [, time, rest] = / at (\S+Z)(.*)/s.exec(text) ?? [];
-    return time ? [h('time', {title: new Date(time).toLocaleString()}, ago(time)), rest] : text ?? '';
+  const nextStart = ({customStatus, searchAttributes}) => {
+    const {nextStart: time, previousStart} = searchAttributes ?? {};
+    if (!time) return customStatus ?? '';
+    return [
+      h('time', {title: new Date(time).toLocaleString()}, ago(time)),
+      previousStart === 'failed' && h('small', {class: 'failed'}, customStatus),
+    ];
   };
   async function load() {
     const {workflows, next} = await api(`/v1/workflows?${queryString({workflow: 'schedule', status: 'running,suspended,scheduled', after: query.get('after')})}`, {signal});
