@@ -57,7 +57,7 @@ enum Clerk {
         }
 
         func run(_ context: ToolContext) async throws -> String {
-            if trouble == .refusal { throw ToolError("Nobody is at home.") }
+            if trouble == .refusal { throw ToolError("The recipient refused the parcel.") }
             let runs = try await context.cluster.grain(Counter.self, key: parcel).send(Counter.Add(amount: 1))
             if runs == 1, trouble == .lostConnection { throw OrchestraError(.outcomeUnknown, "The van went silent.") }
             if runs == 1, trouble == .hang { try await Task.sleep(for: .hours(1)) }

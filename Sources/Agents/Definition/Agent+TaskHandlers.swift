@@ -87,9 +87,9 @@ extension AgentRunner {
     }
 
     /// Returns an operation that prepares the context, and has the task retried if a call to a silo times out.
-    fileprivate func operation<Task: ConversationTask>(
-        _ body: @escaping @Sendable (Task, AgentContext) async throws -> Task.Reply
-    ) -> @Sendable (Task, AgentContext) async throws -> Task.Reply {
+    fileprivate func operation<Work: ConversationTask>(
+        _ body: @escaping @Sendable (Work, AgentContext) async throws -> Work.Reply
+    ) -> @Sendable (Work, AgentContext) async throws -> Work.Reply {
         { task, context in
             do {
                 return try await body(task, prepared(context))

@@ -28,6 +28,28 @@ extension WorkflowContext {
         try await runAgent(named: agent.name, input, step: step, timeout: timeout, retry: retry)
     }
 
+    /// Runs an agent whose name is only known at run time, and returns its answer.
+    ///
+    /// If you know the agent when you write the workflow, pass the `Agent` value instead, so that the compiler checks
+    /// it.
+    ///
+    /// - Parameters:
+    ///   - agent: The agent's name.
+    ///   - input: The text that the agent responds to.
+    ///   - step: The step's name, which must be unique within the workflow.
+    ///   - timeout: The time limit for the whole answer, including retries, tool calls and approvals. The default is 5
+    ///     minutes.
+    ///   - retry: The retry policy. The default is ``RetryPolicy/default``.
+    /// - Returns: The agent's answer.
+    /// - Throws: `OrchestraError` with `agentFailed` or `stepTimedOut`, or `CancellationError` if the workflow is
+    ///   cancelled.
+    public func runAgent(
+        named agent: String, _ input: String, step: String, timeout: Duration = .seconds(300),
+        retry: RetryPolicy = .default
+    ) async throws -> String {
+        try await executeTextStep(on: agent, input: input, step: step, timeout: timeout, retry: retry)
+    }
+
     /// Runs an agent and decodes its answer from JSON.
     ///
     /// ```swift

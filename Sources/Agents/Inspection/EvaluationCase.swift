@@ -15,8 +15,8 @@ public struct EvaluationCase: Codable, Sendable, Hashable {
         public var arguments: JSONValue
         /// The tool's output, or the explanation if the call has not succeeded. It is `nil` if the call did not run.
         public var result: String?
-        /// The way in which the call has ended, or `nil` if it did not run. In a dataset, the default is `succeeded` for a
-        /// call that has a result.
+        /// The way in which the call has ended, or `nil` if it did not run. In a dataset, the default is `succeeded`
+        /// for a call that has a result.
         public var outcome: ToolOutcome?
         /// The call's side effect. A recording keeps it in case a later build no longer has the tool.
         package var effect: Effect?

@@ -39,8 +39,8 @@ package final class AgentWorker: Service {
     ///   - handlers: One or more task handlers with unique names.
     ///   - codec: The codec for records. The worker registers the schemas that it needs.
     ///   - logger: The worker's logger.
-    /// - Throws: ``OrchestraError`` with `badConfiguration` if the configuration is invalid, for example if `handlers` is
-    ///   empty or repeats a name.
+    /// - Throws: ``OrchestraError`` with `badConfiguration` if the configuration is invalid, for example if `handlers`
+    ///   is empty or repeats a name.
     package init(
         _ configuration: AgentWorkerConfiguration, handlers: [TaskHandler], codec: RecordCodec, logger: Logger
     ) throws(OrchestraError) {

@@ -11,7 +11,7 @@ package import OrchestraWorkflows
 package struct AssembledApplication: Sendable {
     /// The features that every cluster has.
     package static let builtIn = Application(
-        workflows: WorkflowCatalog.builtIn,
+        workflows: [Summarize.self, Schedule.self],
         including: [.conversations, .sessions, .knowledge, .operations, .evaluations])
 
     /// The application without the built-in features.
@@ -38,9 +38,9 @@ package struct AssembledApplication: Sendable {
         definition = application
         grains = whole.internalGrains + whole.grains
         internalGrains = whole.internalGrains
-        let replacesSummarizer = whole.agents.contains { $0.name == Agent.summarizer.name }
+        helperAgents = AssembledApplication.helpers(of: whole.agents, startingWith: whole.helperAgents)
+        let replacesSummarizer = (whole.agents + helperAgents).contains { $0.name == Agent.summarizer.name }
         agents = replacesSummarizer ? whole.agents : [.summarizer] + whole.agents
-        helperAgents = AssembledApplication.helpers(of: agents, startingWith: whole.helperAgents)
         taskHandlers = (agents + helperAgents).flatMap(\.taskHandlers) + whole.activities.map(TaskHandler.init)
         var known = Set(whole.workflows.map { ObjectIdentifier($0) })
         workflows =

@@ -134,26 +134,12 @@ extension WorkflowContext {
         return try await value(StepCommand(request, sameAs: input))
     }
 
-    /// Runs an agent whose name is only known at run time, and returns its answer.
-    ///
-    /// If you know the agent when you write the workflow, pass the `Agent` value instead, so that the compiler checks
-    /// it.
-    ///
-    /// - Parameters:
-    ///   - agent: The agent's name.
-    ///   - input: The text that the agent responds to.
-    ///   - step: The step's name, which must be unique within the workflow.
-    ///   - timeout: The time limit for the whole answer, including retries, tool calls and approvals. The default is 5
-    ///     minutes.
-    ///   - retry: The retry policy. The default is ``RetryPolicy/default``.
-    /// - Returns: The agent's answer.
-    /// - Throws: `OrchestraError` with `agentFailed` or `stepTimedOut`, or `CancellationError` if the workflow is
-    ///   cancelled.
-    public func runAgent(
-        named agent: String, _ input: String, step: String, timeout: Duration = .seconds(300),
-        retry: RetryPolicy = .default
+    /// Runs a step whose input and output are text. The handler's ``TaskRoute`` decides whether one task or a child
+    /// workflow performs it.
+    package func executeTextStep(
+        on handler: String, input: String, step: String, timeout: Duration, retry: RetryPolicy
     ) async throws -> String {
-        var request = StepRequest(step, kind: .agent, target: agent, input: try offload(input), timeout: timeout)
+        var request = StepRequest(step, kind: .agent, target: handler, input: try offload(input), timeout: timeout)
         request.retry = try retry.journaled()
         return try await text(StepCommand(request))
     }

@@ -4,9 +4,6 @@ package import OrchestraGrains
 
 /// The workflows that a silo can run, and the settings that they share.
 package final class WorkflowCatalog: Sendable {
-    /// The workflows that every cluster has.
-    package static let builtIn: [any Workflow.Type] = [Summarize.self, Schedule.self]
-
     /// The versions of each workflow in ascending order, by name.
     private let functions: [String: [WorkflowFunction]]
     /// The routes of the task handlers, by name.
@@ -32,7 +29,8 @@ package final class WorkflowCatalog: Sendable {
     ///   - workflows: The workflow types, including all versions that are still in use.
     ///   - routes: The routes of the task handlers, by name. Tasks for other names go to the default pool.
     ///   - retention: The time for which finished workflows are kept.
-    ///   - idleRetention: The time for which idle conversations are kept, by workflow name. By default, they remain.
+    ///   - idleRetention: The time for which workflows that wait for their next message are kept, by name. By
+    ///     default, they remain.
     ///   - logger: The logger for workflows.
     ///   - spans: Receives the spans of traced workflows.
     ///   - hasThreads: Whether functions run on dedicated threads, so that a blocking function does not delay other

@@ -76,6 +76,7 @@ struct WorkflowDocument {
             startedAt: end?.work.map { Timestamp(millisecondsSinceEpoch: $0.startedAt) },
             finishedAt: end.map { Timestamp(millisecondsSinceEpoch: $0.at) },
             error: end?.failure?.message ?? waiting?.lastFailure, progress: waiting?.progress, model: end?.work?.model)
+        if request.kind.isTask { step.task = request.taskKind.rawValue }
         if let value = end?.value {
             if outputs.contains(request.name) {
                 step.output = value.json
@@ -83,8 +84,7 @@ struct WorkflowDocument {
                 step.outputBytes = value.text.utf8.count
             }
         }
-        // An agent with tools answers in a child workflow, so its step has no report from a worker.
-        let hasChild = request.kind == .workflow || request.kind == .agent && end?.value != nil && end?.work == nil
+        let hasChild = request.kind == .workflow || end?.value != nil && request.mayHaveChild(after: end)
         if waiting?.kind == .workflow || hasChild && end?.isInherited != true {
             step.workflowId = WorkflowGrain.child(of: snapshot.workflowID, step: request.number)
         }

@@ -35,8 +35,8 @@ extension OrchestraClient {
         let ends = Dictionary(entries.compactMap(\.completion).map { ($0.step, $0) }) { _, last in last }
         for request in entries.compactMap(\.step) {
             let end = ends[request.name]
-            // A pending or failed agent step may have no child after all, so callers must tolerate `notFound`.
-            let hasChild = request.kind == .workflow || request.kind == .agent && end?.work == nil
+            // A pending or failed step may have no child after all, so callers must tolerate `notFound`.
+            let hasChild = request.mayHaveChild(after: end)
             history.steps.append(
                 WorkflowHistory.Step(
                     request: request, value: end?.value, failure: end?.failure,

@@ -13,7 +13,7 @@ public struct DeliverSignal: GrainCommand {
     package var text: Payload
     /// The encoded identity of the sender. The workflow sets it when the signal arrives.
     var caller: String?
-    /// For a message to a conversation, what happens if it is still answering an earlier message.
+    /// The policy that applies if the workflow is still working on an earlier signal. The default is to queue.
     package var ifBusy: BusyPolicy?
 
     /// Creates the command.
@@ -39,11 +39,11 @@ public struct DeliverSignal: GrainCommand {
     package static func isName(_ text: String) -> Bool { (1...200).contains(text.utf8.count) }
 }
 
-/// The policy for a message that arrives while a conversation is answering an earlier message.
+/// The policy for a message that arrives while a workflow, such as a conversation, is working on an earlier message.
 public enum BusyPolicy: String, Codable, Sendable, Hashable, CaseIterable {
     /// The message waits until the earlier messages have been answered.
     case queue
-    /// The current answer is abandoned, and the conversation continues with the next waiting message.
+    /// The current work is abandoned, and the workflow continues with the next waiting message.
     case interrupt
     /// The message is rejected with `conflict`.
     case reject

@@ -14,7 +14,9 @@ struct InheritedResults: Sendable {
 
         var step: String { request.name }
         var isGrantedApproval: Bool {
-            request.kind == .approval && (try? completion.decoded() as Approval)?.isApproved == true
+            guard request.kind == .approval, completion.failure == nil else { return false }
+            // An unreadable decision counts as granted, because a reset then requests the approval again.
+            return (try? completion.decoded() as Approval)?.isApproved ?? true
         }
     }
 

@@ -3,8 +3,8 @@ import OrchestraCore
 import OrchestraGrains
 import OrchestraRecords
 
-/// Keeps a workflow's function in memory, replays it when necessary, and decides when a function that could not continue
-/// is tried again.
+/// Keeps a workflow's function in memory, replays it when necessary, and decides when a function that could not
+/// continue is tried again.
 struct RunSupervisor: Sendable {
     /// The number of slow runs that may be lost before the function becomes idle. Each of them may have crashed its
     /// silo.

@@ -239,7 +239,8 @@ struct WorkflowExecution: Sendable {
 
     /// Completes a step that waits for the signal, or stores the signal for a later step.
     ///
-    /// If the workflow is busy with an earlier signal, the signal's ``BusyPolicy`` can instead reject it or interrupt the pending steps.
+    /// If the workflow is busy with an earlier signal, the signal's ``BusyPolicy`` can instead reject it or interrupt
+    /// the pending steps.
     mutating func receive(_ original: DeliverSignal, in workflow: inout WorkflowInstance, turn: inout Turn) async throws
         -> End?
     {
@@ -251,8 +252,8 @@ struct WorkflowExecution: Sendable {
         let hasUnread = inbox.contains(signalNamed: signal.signal)
         if original.ifBusy == .reject, hasEvents || hasUnread {
             throw OrchestraError(
-                .conflict, "The conversation \"\(turn.key)\" is still answering an earlier message.",
-                nextStep: "Send the message again after the answer, or set ifBusy to queue or interrupt.")
+                .conflict, "\"\(turn.key)\" is still working on an earlier message.",
+                nextStep: "Send the message again later, or set ifBusy to queue or interrupt.")
         }
         if original.ifBusy == .interrupt, hasEvents, !isCancelled {
             try inbox.store(signal, &turn)

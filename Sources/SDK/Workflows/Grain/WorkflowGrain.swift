@@ -185,7 +185,7 @@ public struct WorkflowGrain: Grain {
         }
         QueryHandler(GetPendingApprovals.self, reading: .journal) { grain, _, context in
             if !grain.workflow.isVacant { try grain.authorizeRead(context) }
-            return grain.approvals(context).pendingRequests
+            return try grain.approvals(context).pendingRequests()
         }
     }
 
@@ -239,14 +239,16 @@ public struct WorkflowGrain: Grain {
 
     private mutating func decide(_ submission: SubmitApproval, _ turn: inout Turn) async throws -> Approval {
         let caller = turn.identity
-        let step = pendingStep(submission.step, ofKind: [.approval])
+        guard !workflow.isVacant else { throw WorkflowInstance.notFound(turn.key) }
+        if !caller.has(.decide) { try workflow.authorize(caller, to: .read, key: turn.key) }
+        guard let step = pendingStep(submission.step, ofKind: [.approval]) else {
+            throw try await submission.notPendingError(turn)
+        }
         var decision = try await submission.checkedDecision(on: step, of: workflow, turn: &turn)
         if decision.note != nil || decision.edited != nil { try workflow.access.recordInput(from: caller) }
-        if let step {
-            // An approver whose decision is too large gets an error, and the step keeps waiting.
-            let completion = StepCompletion(step.name, at: turn.now, .success(try Payload(decision)))
-            try await deliver(completion, &turn, rejectsOversized: true)
-        }
+        // An approver whose decision is too large gets an error, and the step keeps waiting.
+        let completion = StepCompletion(step.name, at: turn.now, .success(try Payload(decision)))
+        try await deliver(completion, &turn, rejectsOversized: true)
         let answer = decision.resolution?.rawValue ?? (decision.isApproved ? "approve" : "reject")
         turn.audit(
             "decide", by: caller,
@@ -315,6 +317,7 @@ public struct WorkflowGrain: Grain {
         return WorkflowSnapshot(workflowID: context.grain.key, state: storedState)
     }
 
+    /// The status, as in a snapshot. Every turn reads it, so it does not copy the pending steps into `storedState`.
     private var status: WorkflowSnapshot.Status {
         WorkflowSnapshot.Status(
             workflow.status, isSuspended: execution.supervisor.suspension != nil || execution.steps.pause != nil,

@@ -153,6 +153,12 @@ package struct StepRequest: Codable, Sendable, Hashable {
     /// The kind of task that a worker receives for this step, if the step has a task.
     package var taskKind: TaskKind { task ?? (kind == .activity ? .activity : .agent) }
 
+    /// Returns whether a child workflow may have performed the step. If a route has replaced the step's task with a
+    /// child, its completion has no report from a worker.
+    func mayHaveChild(after completion: StepCompletion?) -> Bool {
+        kind == .workflow || kind == .agent && completion?.work == nil
+    }
+
     /// Returns the current timeout of the step. An escalated approval request has the timeout of its escalation.
     func currentTimeout(of step: PendingStep) -> Duration {
         if step.escalations > 0, case .escalate(_, let timeout, _) = escalation(after: Int(step.escalations) - 1) {

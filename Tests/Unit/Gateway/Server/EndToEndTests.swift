@@ -1,4 +1,5 @@
 import Foundation
+import OrchestraAgents
 import OrchestraAvro
 import OrchestraCore
 import OrchestraHTTPClient
@@ -211,7 +212,8 @@ import Testing
             logger: quiet)
         configuration.executor = network.executor
         let silo = try Silo(
-            configuration, grains: WorkflowCatalog(WorkflowCatalog.builtIn).hosting([]), codec: codec, logger: quiet)
+            configuration, grains: WorkflowCatalog([Summarize.self, Schedule.self]).hosting([]), codec: codec,
+            logger: quiet)
         let server = CallServer(network: network, handler: silo)
         let producer = try Producer(kafka, logger: quiet)
         let siloGroup = ServiceGroup(services: [network, silo, server], logger: quiet)

@@ -1,4 +1,5 @@
 import Logging
+import OrchestraAgents
 import OrchestraCore
 import OrchestraKafka
 import OrchestraSilo

@@ -1,4 +1,5 @@
 import Foundation
+import OrchestraAgents
 import OrchestraAvro
 import OrchestraCore
 import OrchestraHTTPClient

@@ -2,6 +2,7 @@ import Foundation
 import Logging
 import NIOCore
 import NIOPosix
+import OrchestraAgents
 import OrchestraKafka
 import OrchestraRecords
 import OrchestraTLS

@@ -64,8 +64,10 @@ import Testing
         let bill = try await cluster.client.start(Bill<Payment>())
         try await bill.signal("paid", Payment(cents: 990))
         try await cluster.advance(by: .zero)
-        let report = try await WorkflowReplayer(cluster.client, WorkflowCatalog.builtIn + [Bill<TippedPayment>.self])
-            .run(timeout: .seconds(60))
+        let report = try await WorkflowReplayer(
+            cluster.client, [Summarize.self, Schedule.self] + [Bill<TippedPayment>.self]
+        )
+        .run(timeout: .seconds(60))
         let problem = report.findings.first?.problem.message ?? ""
         #expect(problem.contains(#"the journal has step "sent""#) && problem.contains(#"needs "tip""#), "\(problem)")
     }
@@ -88,7 +90,7 @@ import Testing
             Application(workflows: [ManySteps.self], agents: [Agent("writer") { _ in "" }]))
         try await cluster.client.start(ManySteps(), id: "many")
         try await cluster.advance(by: .seconds(1))
-        let report = try await WorkflowReplayer(cluster.client, WorkflowCatalog.builtIn + [ManySteps.self])
+        let report = try await WorkflowReplayer(cluster.client, [Summarize.self, Schedule.self] + [ManySteps.self])
             .run(timeout: .seconds(60))
         #expect(report.count == 1)
         #expect(report.findings.isEmpty, "\(report.findings.map(\.problem))")
@@ -102,7 +104,8 @@ import Testing
         try await cluster.client.workflow(Review.self, id: "review-3").cancel()
 
         func check(_ workflows: [any Workflow.Type]) async throws -> WorkflowReplayer.Report {
-            try await WorkflowReplayer(cluster.client, WorkflowCatalog.builtIn + workflows).run(timeout: .seconds(5))
+            try await WorkflowReplayer(cluster.client, [Summarize.self, Schedule.self] + workflows).run(
+                timeout: .seconds(5))
         }
         for same in [Review.self, Longer.self] as [any Workflow.Type] {
             let report = try await check([same])

@@ -64,5 +64,5 @@ extension TypedKind {
 
 extension WorkflowCatalog {
     /// The built-in workflows.
-    static var standard: WorkflowCatalog { get throws { try WorkflowCatalog(builtIn) } }
+    static var standard: WorkflowCatalog { get throws { try WorkflowCatalog([Summarize.self, Schedule.self]) } }
 }

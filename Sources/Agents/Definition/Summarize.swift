@@ -1,3 +1,5 @@
+public import OrchestraWorkflows
+
 /// The built-in workflow `summarize`, which runs the agent `summarizer` on a text.
 public struct Summarize: Workflow {
     /// The workflow's name, `summarize`.
@@ -13,8 +15,6 @@ public struct Summarize: Workflow {
 
     /// Runs the agent and returns its summary.
     public func run(_ context: WorkflowContext) async throws -> String {
-        try await context.runAgent(named: "summarizer", text, step: Summarize.step)
+        try await context.runAgent(named: "summarizer", text, step: "summary")
     }
-
-    static let step = "summary"
 }
