@@ -123,10 +123,16 @@ public struct Conversation: Workflow, InternalProperties {
     func execute<Work: ConversationTask>(
         _ task: Work, on handler: String? = nil, step: String, context: WorkflowContext
     ) async throws -> Work.Reply {
-        let output = try await context.executeTask(
+        try Work.decode(await output(of: task, on: handler, step: step, context: context))
+    }
+
+    /// Runs a task like ``execute(_:on:step:context:)``, but returns the output without decoding it.
+    func output<Work: ConversationTask>(
+        of task: Work, on handler: String?, step: String, context: WorkflowContext
+    ) async throws -> TaskOutput {
+        try await context.executeTask(
             Work.kind, on: handler ?? activeAgent, input: MessageCoding.text(task), step: step,
             timeout: max(timeout ?? .zero, Conversation.stepTimeout), retry: retry)
-        return try Work.decode(output)
     }
 }
 

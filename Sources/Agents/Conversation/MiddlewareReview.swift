@@ -45,7 +45,7 @@ struct MiddlewareReview {
                 approval, MiddlewareReview.title(of: task, conversation.activeAgent),
                 authorizes: action ?? "\(step), again", step: "approval in \(step)")
             guard answer.isApproved else {
-                // The outcome of a rejected call already tells the model that it was rejected.
+                // `ToolResult` adds the prefix "Rejected." to a rejected call, so that stage passes only the reason.
                 verdict = .reject(reason: task.stage == .toolCall ? answer.rejectionReason : answer.rejection)
                 decisions.append(
                     MiddlewareDecision(

@@ -38,6 +38,7 @@ public struct EvaluationCase: Codable, Sendable, Hashable {
         /// Creates a call that did not run.
         package init(_ call: ToolCall, effect: Effect? = nil) {
             let text = call.arguments.isEmpty ? "{}" : call.arguments
+            // A model may write arguments that are not JSON. They are kept as text.
             self.init(call.name, arguments: (try? JSONValue(parsing: text)) ?? .string(text))
             self.effect = effect
         }

@@ -55,7 +55,8 @@ package struct EffectRecord: ErasableGrain, Codable, BuiltInGrain {
         ///   - run: The earlier run.
         ///   - isOld: Whether the idempotency key may have expired, so that a retry is unsafe even for an idempotent
         ///     effect.
-        case unclear(run: String?, isOld: Bool)
+        ///   - arguments: The arguments of the earlier run, unless they were erased or belong to another user.
+        case unclear(run: String?, isOld: Bool, arguments: String?)
         /// Another run is applying the effect.
         case underway
         case applied(receipt: String, arguments: String)
@@ -149,8 +150,8 @@ package struct EffectRecord: ErasableGrain, Codable, BuiltInGrain {
 
     mutating func reserve(_ reservation: Reserve, at now: Timestamp) -> ReservationResult {
         if receipt != nil, isErased { return .erased }
+        let isVisible = reservation.user == nil || reservation.user == user
         if let receipt {
-            let isVisible = reservation.user == nil || reservation.user == user
             return isVisible ? .applied(receipt: receipt, arguments: arguments) : .doneForAnotherUser
         }
         let isFreeOrOwn = runner == nil || runner == reservation.runner
@@ -168,8 +169,8 @@ package struct EffectRecord: ErasableGrain, Codable, BuiltInGrain {
         isHeld = true
         pollCounts = [:]
         guard isFreeOrOwn || hadNoEffect else {
-            return .unclear(
-                run: lastStartedRun, isOld: firstAttemptTime.map { now >= $0 + EffectRecord.idempotencyWindow } ?? true)
+            let isOld = firstAttemptTime.map { now >= $0 + EffectRecord.idempotencyWindow } ?? true
+            return .unclear(run: lastStartedRun, isOld: isOld, arguments: isVisible && !isErased ? arguments : nil)
         }
         if hadNoEffect || firstAttemptTime == nil {
             firstAttemptTime = now

@@ -21,7 +21,7 @@ struct EffectRun {
     var pollInterval = Duration.milliseconds(500)
     /// The unique id of this run. The task id is not enough, because two workers can have the same task after a
     /// rebalance.
-    let id = UUID().uuidString
+    let runner = UUID().uuidString
     /// Whether this run repeats one whose outcome is unknown.
     var isRepetition = false
 
@@ -30,6 +30,8 @@ struct EffectRun {
         var id: String?
         /// Whether the receiver may have forgotten the idempotency key.
         var isOld = false
+        /// The run's arguments, unless this run must not see them.
+        var arguments: String?
         /// The run's error, if it is the current run.
         var failure: (any Error)?
     }
@@ -49,35 +51,45 @@ struct EffectRun {
             case .begin:
                 guard let resolution else { return try await run() }
                 return try await follow(resolution)
-            case .unclear(let run, let isOld):
+            case .unclear(let run, let isOld, let arguments):
                 if let resolution, resolution.choice == .happened { return try await follow(resolution) }
                 // The person has not seen this run, so their answer does not say what became of it.
-                return try await reconcile(UnclearRun(id: run, isOld: isOld), resolution: resolution)
+                return try await reconcile(
+                    UnclearRun(id: run, isOld: isOld, arguments: arguments), resolution: resolution)
             case .underway:
                 // Another run has the reservation. The record counts these polls to decide on a takeover.
                 try await Task.sleep(for: pollInterval)
             case .erased:
-                throw ToolError("The \(effect.action) of \(effect.subject) was already done. Its details were deleted.")
+                return try duplicate("was already done. Its details were deleted.", resolution: resolution)
             case .doneForAnotherUser:
-                throw ToolError("The \(effect.action) of \(effect.subject) was already done for another user.")
+                return try duplicate("was already done for another user.", resolution: resolution)
             case .applied(let receipt, let arguments):
                 let text = try await context.cluster.blobs.resolve(receipt)
                 let result = try MessageCoding.decode(ToolResult.self, from: Bytes(text.utf8))
                 guard arguments == call.arguments else {
-                    throw ToolError(
-                        "The \(effect.action) of \(effect.subject) was already done with other arguments: "
-                            + "\(arguments). Its result was: \(result.content.text.truncated(toBytes: 10_000))")
+                    let output = result.content.text.truncated(toBytes: 10_000)
+                    return try duplicate(
+                        "was already done with other arguments: \(arguments). Its result was: \(output)",
+                        resolution: resolution)
                 }
                 return .ended(result: result)
             }
         }
     }
 
+    /// Ends a call whose effect another call has applied.
+    ///
+    /// - Throws: ``ToolError``, unless a person has confirmed that this call took effect too.
+    private func duplicate(_ explanation: String, resolution: ToolTask.Resolution?) throws -> ToolTask.Reply {
+        if let result = resolution?.result, result.outcome == .succeeded { return .ended(result: result) }
+        throw ToolError("The \(effect.action) of \(effect.subject) \(explanation)")
+    }
+
     /// Acts on a person's answer. This run must have the reservation.
     private func follow(_ resolution: ToolTask.Resolution) async throws -> ToolTask.Reply {
         switch resolution.choice {
         // The person may have applied the effect manually, even if no worker started it.
-        case .happened: return try await recordApplied(resolution.confirmation)
+        case .happened: return try await recordApplied(resolution.confirmation, resolution: resolution)
         case .retry: return try await run()
         case .failed:
             try await settle(.notApplied)
@@ -95,9 +107,9 @@ struct EffectRun {
         do {
             output = try await runWhileRenewing()
         } catch let loss as TakenOver {
-            guard case .unclear(let run, let isOld) = loss.status else { return try await reply() }
+            guard case .unclear(let run, let isOld, let arguments) = loss.status else { return try await reply() }
             // This run has the reservation again, but the effect may have been applied in the meantime.
-            return try await reconcile(UnclearRun(id: run, isOld: isOld))
+            return try await reconcile(UnclearRun(id: run, isOld: isOld, arguments: arguments))
         } catch  where error.isRefusal && isRepetition {
             try await settle(.unknown)
             return .ended(result: .retryRefused(error))
@@ -109,7 +121,7 @@ struct EffectRun {
             throw error
         } catch {
             guard !Task.isCancelled else { throw error }
-            return try await reconcile(UnclearRun(id: id, failure: error))
+            return try await reconcile(UnclearRun(id: runner, arguments: call.arguments, failure: error))
         }
         // This is outside the `do` block, because the effect was applied even if settling fails.
         return .ended(result: try await settle(appliedWith: output))
@@ -152,7 +164,7 @@ struct EffectRun {
 
     /// Asks the tool whether a run took effect, and then completes, retries or reports an unknown outcome.
     private func reconcile(_ run: UnclearRun, resolution: ToolTask.Resolution? = nil) async throws -> ToolTask.Reply {
-        if run.id != id { charge?.keepForEarlierRun() }
+        if run.id != runner { charge?.keepForEarlierRun() }
         switch try await askTool() {
         case .applied(let output):
             return try await recordApplied(output)
@@ -165,7 +177,8 @@ struct EffectRun {
             let mayRepeat = call.policy.kind != .once && !run.isOld && resolution?.choice != .failed
             guard mayRepeat else {
                 try await settle(.unknown)
-                return .unknown(run: run.id, error: EffectRun.explanation(of: run))
+                let otherCall = run.arguments == call.arguments ? nil : ToolTask.OtherCall(arguments: run.arguments)
+                return .unknown(run: run.id, error: explanation(of: run), otherCall: otherCall)
             }
             guard let failure = run.failure else {
                 var repetition = self
@@ -197,7 +210,13 @@ struct EffectRun {
         }
     }
 
-    private static func explanation(of run: UnclearRun) -> String {
+    private func explanation(of run: UnclearRun) -> String {
+        guard run.arguments == call.arguments else {
+            let earlier =
+                run.arguments == nil ? "arguments that cannot be shown" : "the arguments that this request shows"
+            return "This question is about an earlier call for the \(effect.action) of \(effect.subject), with "
+                + "\(earlier). Running it again runs the new call: \(call.arguments)"
+        }
         guard let failure = run.failure else {
             return "An earlier attempt started the call but did not record its result. Its worker may have crashed."
         }
@@ -210,16 +229,18 @@ struct EffectRun {
     {
         try await record.send(
             EffectRecord.Reserve(
-                runner: id, arguments: call.arguments, runWithoutEffect: runWithoutEffect,
+                runner: runner, arguments: call.arguments, runWithoutEffect: runWithoutEffect,
                 user: context.caller.ownerID,
                 conversation: context.task.conversationID))
     }
 
     /// Records that an earlier run has applied the effect, and returns its result. It throws if that run had other
     /// arguments.
-    private func recordApplied(_ output: MessageContent) async throws -> ToolTask.Reply {
+    private func recordApplied(_ output: MessageContent, resolution: ToolTask.Resolution? = nil) async throws
+        -> ToolTask.Reply
+    {
         _ = try await settle(appliedWith: output)
-        return try await reply()
+        return try await reply(after: resolution)
     }
 
     /// Records that the effect was applied, and returns the result that was recorded.
@@ -246,7 +267,7 @@ struct EffectRun {
     }
 
     private func settle(_ outcome: EffectRecord.Outcome) async throws {
-        let settle = EffectRecord.Settle(runner: id, end: outcome, notifications: context.notifications.take())
+        let settle = EffectRecord.Settle(runner: runner, end: outcome, notifications: context.notifications.take())
         // Settle the budget first, because the next run of this effect has the same reservation id.
         await charge?.settle(outcome)
         _ = try await record.send(settle, timeout: .seconds(30))

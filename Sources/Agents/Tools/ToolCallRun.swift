@@ -33,6 +33,8 @@ struct ToolCallRun {
     private var call: ToolCall
     /// The requirements under which people have approved the current arguments.
     private var approvals: [ApprovalRequirement] = []
+    /// Whether an attempt may have run the tool without reporting the outcome.
+    private var mayHaveRun = false
 
     init(conversation: Conversation, call: ToolCall, plan: ToolPlan, step: String, context: WorkflowContext) {
         self.conversation = conversation
@@ -144,14 +146,19 @@ struct ToolCallRun {
         while true {
             if let approval = pendingApproval.take() {
                 approvalCount += 1
-                guard approvalCount <= MiddlewareReview.maximumApprovalRequests else {
-                    return .rejected("The approvers did not agree on the arguments.")
+                let replacement =
+                    approvalCount <= MiddlewareReview.maximumApprovalRequests
+                    ? try await request(approval, before: step)
+                    : .rejected("The approvers did not agree on the arguments.")
+                if let replacement {
+                    guard mayHaveRun, kind != .readOnly else { return replacement }
+                    return .unknown("An attempt ended without a result, and the retry was not approved.")
                 }
-                if let replacement = try await request(approval, before: step) { return replacement }
             }
             let task = ToolTask(
                 name: call.name, callID: "\(execution.plannedBy)/\(firstStep)", arguments: call.arguments,
-                plannedKind: kind, approvals: approvals, resolution: resolution, origin: conversation.origin)
+                expectedKind: kind, approvals: approvals, mayHaveRun: mayHaveRun, resolution: resolution,
+                origin: conversation.origin)
             switch try await send(task, to: execution.handler, step: step) {
             case .ended(let result, let notifications):
                 try await publish(notifications, step: "notifications of \(step)")
@@ -161,22 +168,25 @@ struct ToolCallRun {
                 // call, so the earlier approvals still count.
                 call.arguments = approval.arguments
                 pendingApproval = approval
-            case .stricterThanPlanned(let actualKind):
+            case .stricterThanExpected(let actualKind):
                 kind = actualKind
             case .paused:
                 try await context.waitUntilResumed(call.name, step: "pause of \(step)")
-            case .unknown(let run, let error):
+            case .unknown(let run, let error, let otherCall):
                 // The requester sees the error, so it passes through the same middleware as a result.
                 let shown = try await review(
                     ToolResult(outcome: .unknown, content: "\(error)"), named: "the error of \(step)")
                 let answer: Approval
                 do {
-                    answer = try await requestResolution(error: shown.content.text, step: step)
+                    answer = try await requestResolution(
+                        of: otherCall?.arguments ?? call.arguments, error: shown.content.text, step: step)
                 } catch let error as OrchestraError {
                     return .unknown("No operator could be asked. \(error.message)")
                 }
                 guard let choice = answer.resolution else { return .unknown("No operator resolved it in time.") }
-                resolution = ToolTask.Resolution(choice: choice, run: run, note: answer.note)
+                resolution = ToolTask.Resolution(
+                    choice: choice, run: run, note: answer.note, isAboutOtherCall: otherCall != nil)
+                mayHaveRun = false
             }
             step += ", again"
         }
@@ -203,13 +213,16 @@ struct ToolCallRun {
     }
 
     /// Sends one task to a worker. If its step fails, a call with a side effect may still have taken effect.
-    private func send(_ task: ToolTask, to handler: String?, step: String) async throws -> ToolTask.Reply {
+    private mutating func send(_ task: ToolTask, to handler: String?, step: String) async throws -> ToolTask.Reply {
         do {
-            return try await conversation.execute(task, on: handler, step: step, context: context)
+            let output = try await conversation.output(of: task, on: handler, step: step, context: context)
+            // The reply describes only the last attempt, which may not have started the tool.
+            if output.attempts > 1 { mayHaveRun = true }
+            return try ToolTask.decode(output)
         } catch let error as OrchestraError {
             // The worker would only have recorded the person's answer, so asking again would not help.
             if let result = task.resolution?.result { return .ended(result: result) }
-            switch task.plannedKind {
+            switch task.expectedKind {
             case .readOnly: return .ended(result: .failed(error.message))
             case .idempotent: return .ended(result: .unknown(error.message))
             case .once, nil: return .unknown(run: nil, error: error.message)
@@ -227,11 +240,12 @@ struct ToolCallRun {
         }
     }
 
-    /// Asks the group that last approved the call, or else the operators, what became of it.
-    private func requestResolution(error: String, step: String) async throws -> Approval {
+    /// Asks the group that last approved the call, or else the operators, what became of the call with the given
+    /// arguments.
+    private func requestResolution(of arguments: String, error: String, step: String) async throws -> Approval {
         let requirement = approvals.last { $0.rule != .requesterOnly }
         let content = ApprovalContent(
-            title: "It is unknown whether this was done: \(call.name).", details: call.arguments,
+            title: "It is unknown whether this was done: \(call.name).", details: arguments,
             unknownOutcome: error.truncated(toBytes: 2_000))
         return try await context.requestApproval(
             content, approvers: requirement?.approvers ?? ToolCallRun.defaultResolvers,

@@ -93,7 +93,7 @@ public struct ToolPolicy: Sendable {
         return policy
     }
 
-    /// Returns the policy with an amount that counts against a budget. A call that exceeds it needs an approval.
+    /// Returns the policy with an amount that counts against a budget. A call beyond the budget needs an approval.
     ///
     /// ```swift
     /// .once("refund", subject: order)
@@ -115,7 +115,8 @@ public struct ToolPolicy: Sendable {
         var approval = ApprovalRequirement(
             approvers: group, timeout: timeout, onTimeout: onTimeout, allowsSelfApproval: allowsSelfApproval)
         approval.reason = "It exceeds the budget \(budget.name)."
-        var policy = costing(amount)
+        // A second budget must not lower the amount that the first one is charged.
+        var policy = costing(spendingLimit == nil ? amount : max(amount, self.amount ?? amount))
         policy.add(SpendingLimit(budget: budget, approval: approval))
         return policy
     }
@@ -126,7 +127,9 @@ public struct ToolPolicy: Sendable {
             return
         }
         // Only one budget can be charged. To be safe, the call counts as exceeding the other one.
-        if limit.budget != existing.budget { approvals.append(limit.approval) }
+        if limit.budget != existing.budget || !existing.approval.satisfies(limit.approval) {
+            approvals.append(limit.approval)
+        }
     }
 
     // MARK: Adding approvals

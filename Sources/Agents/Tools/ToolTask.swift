@@ -16,22 +16,31 @@ struct ToolTask: ConversationTask {
         /// - Parameters:
         ///   - run: The run whose outcome is unknown, or `nil` if the run cannot be identified.
         ///   - error: The reason why the outcome is unknown.
-        case unknown(run: String?, error: String)
+        ///   - otherCall: The call that made the run, if it is another call with the same effect.
+        case unknown(run: String?, error: String, otherCall: OtherCall? = nil)
         /// The call did not run, because its arguments need an approval that the task did not have.
         case needsApproval(approval: PendingApproval)
         /// The call did not run, because its policy is of a stricter kind than the conversation expects.
-        case stricterThanPlanned(kind: ToolPolicy.Kind)
+        case stricterThanExpected(kind: ToolPolicy.Kind)
         /// The call did not run, because an operator has paused the tool.
         case paused
+    }
+
+    /// An earlier call with the same effect, whose arguments may differ.
+    struct OtherCall: Codable, Sendable, Hashable {
+        /// The call's arguments, unless they were erased or belong to another user.
+        var arguments: String?
     }
 
     /// A person's answer about a run whose outcome was unknown.
     struct Resolution: Codable, Sendable {
         var choice: OutcomeResolution
-        /// The run that the answer refers to, as reported by ``Reply/unknown(run:error:)``.
+        /// The run that the answer refers to, as reported by ``Reply/unknown(run:error:otherCall:)``.
         var run: String?
         /// The person's note, such as a booking number. It becomes part of the result.
         var note: String?
+        /// Whether the run belongs to an ``OtherCall``.
+        @OmittedIfFalse var isAboutOtherCall = false
     }
 
     static let kind = TaskKind("toolCall")
@@ -42,10 +51,12 @@ struct ToolTask: ConversationTask {
     /// The arguments as the model wrote them, or as they were approved.
     var arguments: String
     /// The kind of policy from which the conversation derives the call's outcome if this task fails. A call with a
-    /// stricter policy must not run. If it is `nil`, the call may have any policy.
-    var plannedKind: ToolPolicy.Kind?
+    /// stricter policy must not run. It is `nil` only in a task that an earlier build has published.
+    let expectedKind: ToolPolicy.Kind?
     /// The requirements under which people have approved exactly these arguments.
     var approvals: [ApprovalRequirement] = []
+    /// Whether an earlier task of this call may have run the tool without reporting the outcome.
+    @OmittedIfFalse var mayHaveRun = false
     var resolution: Resolution?
     var origin: Origin?
 
@@ -56,16 +67,18 @@ struct ToolTask: ConversationTask {
             call = try tools.named(name).decodeCall(arguments)
         } catch {
             if let result = resolution?.result { return .ended(result: result) }
-            // An earlier attempt may have run the call before a deployment removed or changed the tool. The task must
-            // then fail, so that the conversation derives the outcome from the planned policy.
-            guard error.code != .notFound, context.attempt == 1 else { throw error }
+            // The call may have run before a deployment removed or changed the tool. The task must then fail, so that
+            // the conversation derives the outcome from the expected kind. Only a deployment can remove a tool,
+            // whereas invalid arguments in a first attempt usually come from an edit.
+            let wasRemoved = error.code == .notFound
+            if wasRemoved || isRetry(context) { throw error }
             return .ended(result: .refused(error))
         }
         // The policy is evaluated here, on the arguments that will run, regardless of the earlier plan.
         if let missing = call.policy.approvals.first(where: { !isApproved($0) }) {
             return .needsApproval(approval: PendingApproval(requirement: missing, arguments: call.arguments))
         }
-        if let plannedKind, call.policy.kind > plannedKind { return .stricterThanPlanned(kind: call.policy.kind) }
+        if let expectedKind, call.policy.kind > expectedKind { return .stricterThanExpected(kind: call.policy.kind) }
         let mayRunTool = resolution?.result == nil
         if mayRunTool, try await context.isPaused(name) { return .paused }
         if context.caller.user != nil {
@@ -77,6 +90,8 @@ struct ToolTask: ConversationTask {
             return .ended(result: .refused(error))
         }
     }
+
+    private func isRetry(_ context: AgentContext) -> Bool { mayHaveRun || context.attempt > 1 }
 
     private func isApproved(_ requirement: ApprovalRequirement) -> Bool {
         approvals.contains { $0.satisfies(requirement) }
@@ -110,7 +125,7 @@ struct ToolTask: ConversationTask {
         do {
             let result = await context.result(with: try await call.run(context))
             return .ended(result: result, notifications: context.notifications.take())
-        } catch  where error.isRefusal && call.policy.kind != .readOnly && context.task.attempt > 1 {
+        } catch  where error.isRefusal && call.policy.kind != .readOnly && isRetry(context.task) {
             return .ended(result: .retryRefused(error))
         }
     }
@@ -125,6 +140,7 @@ extension ToolTask.Resolution {
     /// The result of the call, or `nil` if it must run again.
     var result: ToolResult? {
         switch choice {
+        case .happened where isAboutOtherCall: .failed("An operator confirmed that an earlier call did the action.")
         case .happened: .succeeded(confirmation)
         case .failed: failure
         case .retry: nil

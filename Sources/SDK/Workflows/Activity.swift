@@ -153,7 +153,9 @@ extension WorkflowContext {
         request.task = kind
         request.retry = retry
         let completion = try await run.completion(of: StepCommand(request, isSame: { _ in true }))
-        return TaskOutput(try resolve(completion.get()).text, privateText: completion.privateValue)
+        var output = TaskOutput(try resolve(completion.get()).text, privateText: completion.privateValue)
+        output.attempts = completion.work?.attempts ?? 1
+        return output
     }
 }
 

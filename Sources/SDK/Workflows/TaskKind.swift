@@ -19,6 +19,8 @@ package struct TaskOutput: Sendable {
     package var text: String
     /// Further output that only the workflow's function receives. The HTTP API does not show it with the step.
     package var privateText: String?
+    /// The number of attempts that the task has needed. Only the workflow's function receives it.
+    package internal(set) var attempts = 1
 
     package init(_ text: String, privateText: String? = nil) {
         self.text = text

@@ -392,7 +392,9 @@ import Testing
             try await cluster.client.start(PassOn(agent: "writer", text: question)).result() == "You write. \(question)"
         )
         let arguments = #"{"order":"x1","cents":9900}"#
-        let refund = try Payload(ToolTask(name: "refund", callID: "1", arguments: arguments, origin: nil)).text
+        let refund = try Payload(
+            ToolTask(name: "refund", callID: "1", arguments: arguments, expectedKind: .once, origin: nil)
+        ).text
         let answer = try await cluster.client.start(PassOn(agent: "desk", text: refund)).result()
         #expect(answer == "You are a support desk. \(refund)")
         #expect(Self.paid("x1") == 0)

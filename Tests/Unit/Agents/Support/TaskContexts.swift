@@ -27,7 +27,7 @@ extension EffectRun {
 extension ToolTask.Reply {
     /// The run whose outcome is unknown, if the reply reports one.
     var unknownRun: String? {
-        guard case .unknown(let run, _) = self else { return nil }
+        guard case .unknown(let run, _, _) = self else { return nil }
         return run
     }
 }

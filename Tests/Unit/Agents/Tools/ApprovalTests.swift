@@ -64,7 +64,7 @@ import Testing
     @Test func workerRejectsCallWithoutMatchingGrant() async throws {
         let arguments = #"{"account":"a","cents":500}"#
         let lead = Bank.Pay(account: "a", cents: 500).policy().approvals[0]
-        let unapproved = ToolTask(name: "pay", callID: "1", arguments: arguments, origin: nil)
+        let unapproved = ToolTask(name: "pay", callID: "1", arguments: arguments, expectedKind: .once, origin: nil)
         var confirmed = unapproved
         confirmed.approvals = Bank.Close().policy().approvals
         for task in [unapproved, confirmed] {

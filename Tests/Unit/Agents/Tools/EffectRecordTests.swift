@@ -31,7 +31,7 @@ import Testing
                 throw OrchestraError(.outcomeUnknown, "the connection broke")
             }
             guard
-                case .unknown(let run?, _) = try await effect.reply(
+                case .unknown(let run?, _, _) = try await effect.reply(
                     after: choice.map { ToolTask.Resolution(choice: $0, run: run) })
             else { return "known" }
             return run
@@ -66,7 +66,7 @@ import Testing
         await #expect(throws: OrchestraError.self) { try await pay() }
         #expect(paid.load(ordering: .relaxed) == 2)
         try await cluster.advance(by: .hours(20))
-        guard case .unknown(let run?, _) = try await pay() else {
+        guard case .unknown(let run?, _, _) = try await pay() else {
             Issue.record("The payment was retried without an operator's verdict.")
             return
         }
@@ -112,12 +112,12 @@ import Testing
             }
         }
         #expect(try await claim("a") == .begin)
-        #expect(try await claim("b") == .unclear(run: "a", isOld: false))
-        #expect(try await claim("a") == .unclear(run: "a", isOld: false))
+        #expect(try await claim("b") == .unclear(run: "a", isOld: false, arguments: "{}"))
+        #expect(try await claim("a") == .unclear(run: "a", isOld: false, arguments: "{}"))
         #expect(try await claim("a") == .begin)
         _ = try await record.send(EffectRecord.Settle(runner: "a", end: .notApplied))
         try await cluster.advance(by: .days(2))
-        #expect(try await claim("c") == .unclear(run: "a", isOld: true))
+        #expect(try await claim("c") == .unclear(run: "a", isOld: true, arguments: "{}"))
     }
 
     /// No worker was available before the timeout, so an operator paid manually. The workers then recover.

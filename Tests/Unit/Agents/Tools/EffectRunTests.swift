@@ -26,7 +26,8 @@ import Testing
                     defer { state.runner = claim.runner }
                     return state.runner == nil || state.runner == claim.runner
                 }
-                let status: EffectRecord.ReservationResult = isTheirs ? .begin : .unclear(run: "first", isOld: false)
+                let status: EffectRecord.ReservationResult =
+                    isTheirs ? .begin : .unclear(run: "first", isOld: false, arguments: "{}")
                 return GrainCallReply(version: 1, payload: try MessageCoding.encode(status))
             }
             let settle = try MessageCoding.decode(EffectRecord.Settle.self, from: request.payload)
@@ -65,7 +66,8 @@ import Testing
                 return GrainCallReply(version: 1, payload: try MessageCoding.encode(NoReply()))
             }
             let isTaken = claims.add(1, ordering: .relaxed).newValue == 2
-            let status: EffectRecord.ReservationResult = isTaken ? .unclear(run: "another", isOld: false) : .begin
+            let status: EffectRecord.ReservationResult =
+                isTaken ? .unclear(run: "another", isOld: false, arguments: "{}") : .begin
             return GrainCallReply(version: 1, payload: try MessageCoding.encode(status))
         }
     }

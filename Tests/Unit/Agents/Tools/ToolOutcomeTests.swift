@@ -277,6 +277,50 @@ import Testing
         #expect(try await ask(#"wire {"account":"a"}"#, in: cluster).result() == "wired")
     }
 
+    @Test func personIsAskedAboutTheArgumentsThatRan() async throws {
+        let cluster = try await makeCluster()
+        let first = try await ask(#"wire {"account":"a"}"#, in: cluster)
+        let firstRequest = try await cluster.pendingRequest()
+        let second = try await ask(#"wire {"account":"a","failsToReconcile":true}"#, in: cluster)
+        try await cluster.advance(by: .zero)
+        let requests = try await cluster.client.pendingApprovals().requests
+        let secondRequest = try #require(requests.first { $0.workflowID == second.id })
+        #expect(secondRequest.details == firstRequest.details)
+        try await cluster.client.submitApproval(secondRequest, Approval(resolution: .happened))
+        #expect(try await outcomes(of: second.id, in: cluster) == [.failed], "Only the first call has run.")
+        try await cluster.client.submitApproval(firstRequest, Approval(resolution: .happened))
+        #expect(try await outcomes(of: first.id, in: cluster) == [.succeeded])
+        #expect(try await cluster.account("a").payments.count == 1)
+    }
+
+    @Test func callThatHappenedSucceedsEvenIfAnotherHasAppliedItsEffectAgain() async throws {
+        let cluster = try await makeCluster()
+        let first = try await ask(#"wire {"account":"a"}"#, in: cluster)
+        let firstRequest = try await cluster.pendingRequest()
+        let second = try await ask(#"wire {"account":"a","failsToReconcile":true}"#, in: cluster)
+        // The second call exceeds the budget, so it also needs an approval.
+        for decision in [Approval(resolution: .retry), Approval(isApproved: true)] {
+            try await cluster.advance(by: .zero)
+            let requests = try await cluster.client.pendingApprovals().requests
+            guard let request = requests.first(where: { $0.workflowID == second.id }) else { break }
+            try await cluster.client.submitApproval(request, decision)
+        }
+        #expect(try await outcomes(of: second.id, in: cluster) == [.succeeded])
+        try await cluster.client.submitApproval(firstRequest, Approval(resolution: .happened))
+        #expect(try await outcomes(of: first.id, in: cluster) == [.succeeded])
+    }
+
+    @Test func retryThatIsRefusedAfterAPauseIsUnknown() async throws {
+        let cluster = try await makeCluster()
+        let run = try await ask("book", in: cluster)
+        try await cluster.advance(by: .zero)
+        try await cluster.client.pauseTool("book")
+        try await cluster.advance(by: .minutes(1))
+        try await cluster.client.resumeTool("book")
+        _ = try await run.result()
+        #expect(try await outcomes(of: run.id, in: cluster) == [.unknown])
+    }
+
     @Test func errorOfReconcileDoesNotMeanThatTheCallFailed() async throws {
         let cluster = try await makeCluster()
         _ = try await ask(#"wire {"account":"a","failsToReconcile":true}"#, in: cluster)

@@ -93,15 +93,15 @@ import Testing
 
     // MARK: Changed tools
 
-    private func task(_ arguments: String = #"{"verb":"insert"}"#) -> ToolTask {
-        ToolTask(name: "statement", callID: "1", arguments: arguments, origin: nil)
+    private func task(_ arguments: String = #"{"verb":"insert"}"#, expecting kind: ToolPolicy.Kind = .once) -> ToolTask
+    {
+        ToolTask(name: "statement", callID: "1", arguments: arguments, expectedKind: kind, origin: nil)
     }
 
     @Test func callDoesNotRunUnderAStricterPolicyThanWasPlanned() async throws {
-        var task = task()
-        task.plannedKind = .idempotent
+        let task = task(expecting: .idempotent)
         let reply = try await task.run(among: [.tool(Statement.self)], context: AgentContext())
-        #expect(reply == .stricterThanPlanned(kind: .once))
+        #expect(reply == .stricterThanExpected(kind: .once))
     }
 
     @Test func taskForARemovedToolDoesNotReportThatTheCallFailed() async throws {

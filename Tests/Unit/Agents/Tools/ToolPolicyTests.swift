@@ -129,9 +129,11 @@ import Testing
     @Test func secondBudgetOfOnePolicyNeedsItsApproval() {
         let policy = ["a", "b"].reduce(ToolPolicy.oncePerCall) { policy, name in
             policy.costing(
-                .units(1), from: Budget(name: name, limit: .units(10)), overBudgetApprovers: name, timeout: .hours(1))
+                name == "a" ? .units(5) : .units(1), from: Budget(name: name, limit: .units(10)),
+                overBudgetApprovers: name, timeout: .hours(1))
         }
         #expect(policy.spendingLimit?.budget.name == "a" && policy.approvals.map(\.approvers) == ["b"])
+        #expect(policy.amount == .units(5))
     }
 
     @Test func combinedPolicyChargesTheLargerAmount() {
