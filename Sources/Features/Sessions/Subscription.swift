@@ -35,7 +35,8 @@ package struct Subscription: Codable, Sendable {
             guard NotificationEvent.isValid(topic: pattern.hasSuffix(".*") ? String(pattern.dropLast(2)) : pattern),
                 !NotificationEvent.BuiltInTopic.reserves(pattern + ".") || builtIn.contains(where: [pattern].match)
             else {
-                throw OrchestraError(.invalidArgument, "\"\(pattern.prefix(100))\" is not a topic.", nextStep: advice)
+                throw OrchestraError(
+                    .invalidArgument, "\"\(pattern.prefix(100))\" in \"topics\" is not a topic.", nextStep: advice)
             }
         }
     }

@@ -44,6 +44,14 @@ class TestOutcomes(ClusterCase):
         result = asyncio.run(call())
         assert (result.meta["orchestra/outcome"], result.is_error) == (outcome, outcome != "succeeded")
 
+    @pytest.mark.parametrize(
+        ("method", "params", "code"),
+        [("ping", [], None), ("unknown", [1], -32601), ("tools/call", [], -32602), ("tools/call", {"name": 5}, -32602)],
+    )
+    def test_mcp_parameters_matter_only_to_the_methods_that_use_them(self, method, params, code):
+        answer = self.cluster.post("/mcp", {"jsonrpc": "2.0", "id": 1, "method": method, "params": params})
+        assert answer.get("error", {}).get("code") == code
+
     def test_events_have_the_outcome(self):
         message = 'use deliver {"parcel": "streamed", "trouble": "refusal"}'
         events = self.cluster.post_events("/v1/conversations/streamed", {"agent": "courier", "text": message})

@@ -24,6 +24,8 @@ public struct KnowledgeDocument: Codable, Sendable, Hashable {
 
     /// The maximum size of ``text``, in bytes.
     package static let maximumSize = 16 << 20
+    /// The maximum size of ``name``, in bytes.
+    package static let maximumNameSize = 500
     static let maximumMetadataSize = 2_000
 
     /// Checks the limits.
@@ -31,7 +33,7 @@ public struct KnowledgeDocument: Codable, Sendable, Hashable {
     /// - Throws: ``OrchestraError`` with `invalidArgument`.
     package func validate() throws(OrchestraError) {
         let rules = [
-            ((1...500).contains(name.utf8.count), "a name of 1 to 500 bytes"),
+            ((1...Self.maximumNameSize).contains(name.utf8.count), "a name of 1 to \(Self.maximumNameSize) bytes"),
             (!name.utf8.contains { $0 < 0x20 }, "a name without control characters"),
             (text.utf8.count <= KnowledgeDocument.maximumSize, "at most 16 MiB of text"),
             (metadata.byteCount <= KnowledgeDocument.maximumMetadataSize, "at most 2,000 bytes of metadata"),

@@ -4,6 +4,9 @@ import OrchestraWorkflows
 
 /// A fact that an agent or a user has stored for later conversations.
 public struct Memory: Codable, Sendable, Hashable {
+    /// The maximum size of ``text``, in bytes.
+    package static let maximumTextSize = 2_000
+
     /// The user message that led an agent to store a memory.
     public struct Source: Codable, Sendable, Hashable {
         /// The id of the conversation, which may have been deleted since.

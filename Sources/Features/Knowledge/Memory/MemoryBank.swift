@@ -10,7 +10,6 @@ struct MemoryBank: ErasableGrain, Codable, BuiltInGrain {
     static let type: GrainType = "memory-bank"
     static let options = GrainOptions(essentialCommands: [Forget.name, EraseData.name])
     private static let maximumCount = 5_000
-    private static let maximumTextSize = 2_000
     /// The maximum total size of the profile, in bytes. Its oldest memories become ordinary ones to make room.
     private static let maximumProfileSize = 2_500
 
@@ -272,10 +271,10 @@ struct MemoryBank: ErasableGrain, Codable, BuiltInGrain {
 
     private static func validated(_ original: String) throws(OrchestraError) -> String {
         let text = original.trimmingWhiteSpace()
-        guard (1...maximumTextSize).contains(text.utf8.count) else {
+        guard (1...Memory.maximumTextSize).contains(text.utf8.count) else {
             throw OrchestraError(
                 .invalidArgument,
-                "A memory must have 1 to \(maximumTextSize) bytes, but this one has \(text.utf8.count).",
+                "A memory must have 1 to \(Memory.maximumTextSize) bytes, but this one has \(text.utf8.count).",
                 nextStep: "Store one short fact in each memory.")
         }
         return text

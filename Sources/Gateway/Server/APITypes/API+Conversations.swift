@@ -23,7 +23,7 @@ extension API {
         }
 
         static var relations: [FieldRelation] {
-            [.either(CodingKeys.text, or: CodingKeys.attachments, nextStep: #"Send a text, or add "attachments"."#)]
+            [.atLeastOne(of: CodingKeys.text, CodingKeys.attachments, nextStep: #"Send a text, or add "attachments"."#)]
         }
     }
 

@@ -62,7 +62,7 @@ extension API {
 
             static let ignoresUnknownFields = true
             static var constraints: [FieldConstraint] {
-                [FieldConstraint(CodingKeys.name, .notEmpty, .maximumLength(500))]
+                [FieldConstraint(CodingKeys.name, .notEmpty, .maximumSize(KnowledgeDocument.maximumNameSize))]
             }
         }
 
@@ -99,9 +99,9 @@ extension API {
 }
 
 extension FieldConstraint {
-    /// The rules for the text of a memory. The memory bank also limits its size in bytes.
+    /// The rules for the text of a memory.
     fileprivate static func memoryText(_ field: some CodingKey) -> FieldConstraint {
-        FieldConstraint(field, .notEmpty, .maximumLength(2_000), .pattern(#"\S"#))
+        FieldConstraint(field, .notEmpty, .maximumSize(Memory.maximumTextSize), .pattern(#"\S"#))
     }
 }
 

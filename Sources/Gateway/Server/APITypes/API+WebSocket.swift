@@ -132,14 +132,14 @@ extension API {
         }
 
         /// A `message` or `failure` event of a followed conversation. Its JSON has the fields of both properties.
-        struct DurableEvent<Base: APIEvent>: APIEvent {
+        struct TranscriptEvent<Base: APIEvent>: APIEvent {
             static var eventName: String { Base.eventName }
 
             var base: Base
             var details: MessageDetails
         }
 
-        /// The place of a message or a failure in its conversation.
+        /// The ids and the token usage that a followed conversation adds to an event.
         struct MessageDetails: APIValue {
             /// The id of the user's message. Only a user's `message` event has it.
             var message: String?
@@ -152,7 +152,7 @@ extension API {
     }
 }
 
-extension API.Socket.DurableEvent {
+extension API.Socket.TranscriptEvent {
     init(from decoder: any Decoder) throws {
         self.init(base: try Base(from: decoder), details: try API.Socket.MessageDetails(from: decoder))
     }

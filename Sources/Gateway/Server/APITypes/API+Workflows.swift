@@ -106,11 +106,11 @@ extension API {
 
         static var relations: [FieldRelation] {
             [
-                .either(
-                    CodingKeys.decision, or: CodingKeys.resolution,
+                .atLeastOne(
+                    of: CodingKeys.decision, CodingKeys.resolution,
                     nextStep: #"Set "decision" to "approve" or "reject". For an unknown outcome, set "resolution"."#),
-                .notBoth(CodingKeys.resolution, and: CodingKeys.decision),
-                .notBoth(CodingKeys.resolution, and: CodingKeys.edited),
+                .atMostOne(of: CodingKeys.resolution, CodingKeys.decision),
+                .atMostOne(of: CodingKeys.resolution, CodingKeys.edited),
             ]
         }
     }
@@ -181,6 +181,7 @@ extension FieldConstraint {
 }
 
 extension Approval {
+    /// Converts a request whose relations have been checked, so that it has either a decision or a resolution.
     init(_ request: API.DecisionRequest) {
         if let resolution = request.resolution {
             self.init(resolution: resolution, note: request.note, decidedBy: request.by)

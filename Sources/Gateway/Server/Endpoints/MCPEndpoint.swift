@@ -92,14 +92,14 @@ struct MCPEndpoint: Sendable {
             return MCPEndpoint.refuse("The request's id is longer than \(MCPEndpoint.maximumIDSize) bytes.")
         }
         do throws(JSONRPCError) {
-            let parameters = try Parameters(message)
-            let isModern = try checkRevision(headers, method: method, parameters: parameters)
+            // Invalid parameters are an error only for the methods that use them.
+            let isModern = try checkRevision(headers, method: method, parameters: try? Parameters(message))
             switch method {
-            case "initialize": return .respond(.json(.ok, answer(id, initialize(parameters))))
+            case "initialize": return .respond(.json(.ok, answer(id, initialize(try Parameters(message)))))
             case "ping": return .respond(.json(.ok, answer(id, API.Empty())))
             case "server/discover": return .respond(.json(.ok, answer(id, discovery)))
             case "tools/list": return .respond(.json(.ok, answer(id, API.MCP.ToolList(tools: tools.map(\.listing)))))
-            case "tools/call": return try prepareCall(id, parameters)
+            case "tools/call": return try prepareCall(id, Parameters(message))
             default: throw JSONRPCError(.method, "Unknown method \"\(method.prefix(100))\".", isModern: isModern)
             }
         } catch {
@@ -119,10 +119,10 @@ struct MCPEndpoint: Sendable {
     // MARK: Revisions
 
     /// Validates the request's protocol revision, and returns whether it is a revision without sessions.
-    private func checkRevision(_ headers: HTTPFields, method: String, parameters: Parameters) throws(JSONRPCError)
+    private func checkRevision(_ headers: HTTPFields, method: String, parameters: Parameters?) throws(JSONRPCError)
         -> Bool
     {
-        let declared = parameters.metadata?.protocolVersion
+        let declared = parameters?.metadata?.protocolVersion
         let header = headers[MCPEndpoint.revisionHeader]
         let known = MCPEndpoint.revisions + MCPEndpoint.earlierRevisions
         if let wanted = declared ?? header, !known.contains(wanted), method != "initialize" {
@@ -133,7 +133,7 @@ struct MCPEndpoint: Sendable {
         guard let declared, MCPEndpoint.revisions.contains(declared) else { return false }
         let mirrored: [(String, String?, String?)] = [
             ("MCP-Protocol-Version", header, declared), ("Mcp-Method", headers[.init("Mcp-Method")!], method),
-            ("Mcp-Name", headers[.init("Mcp-Name")!], parameters.name),
+            ("Mcp-Name", headers[.init("Mcp-Name")!], parameters?.name),
         ]
         for (name, header, value) in mirrored where header != nil && header != value {
             throw JSONRPCError(.header, "The header \(name) does not match the body.")
@@ -350,7 +350,7 @@ extension API.MCP.Message.Parameters {
         do {
             self = try message.params?.decoded(as: Self?.self) ?? Self()
         } catch {
-            throw JSONRPCError(.parameters, "The parameters are invalid. \(error)")
+            throw JSONRPCError(.parameters, "\"params\(error.path.isEmpty ? "" : ".")\(error.path)\" \(error.reason).")
         }
     }
 }

@@ -106,6 +106,7 @@ final class SocketConnection: Sendable {
             defer { withExtendedLifetime(slot) {} }
             let failure = await self.forward(stream, id: id, until: stop)
             self.streams.withLock { $0[id] = nil }
+            // Sending fails only if the connection has ended.
             try? await self.send(Frame(type: failure == nil ? .end : .error, id: id, error: failure.map(self.describe)))
         }
     }

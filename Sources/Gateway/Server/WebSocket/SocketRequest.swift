@@ -221,7 +221,7 @@ extension SocketEvent {
             message: details.messageID, workflowId: details.memberWorkflowID, replyTo: details.replyTo,
             usage: details.usage.map(API.Usage.init(_:)))
         self.init(
-            event: API.EncodedEvent(API.Socket.DurableEvent(base: event, details: added)),
+            event: API.EncodedEvent(API.Socket.TranscriptEvent(base: event, details: added)),
             cursor: "\(details.position)")
     }
 }

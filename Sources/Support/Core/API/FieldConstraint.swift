@@ -7,6 +7,8 @@ package struct FieldConstraint: Sendable {
         case notEmpty
         /// The maximum number of Unicode scalars in a string.
         case maximumLength(Int)
+        /// The maximum size of a string in bytes of UTF-8. A schema can state it only as a limit on the length.
+        case maximumSize(Int)
         /// The maximum number of elements in an array.
         case maximumCount(Int)
         /// The range of a number.
@@ -37,6 +39,8 @@ extension FieldConstraint.Rule {
             return "is empty"
         case (.maximumLength(let limit), .string(let text)) where text.unicodeScalars.count > limit:
             return "has more than \(limit) characters"
+        case (.maximumSize(let limit), .string(let text)) where text.utf8.count > limit:
+            return "has more than \(limit) bytes of UTF-8"
         case (.maximumCount(let limit), .array(let elements)) where elements.count > limit:
             return "has more than \(limit) elements"
         case (.range(let range), .number) where !range.contains(value.doubleValue ?? .infinity):
@@ -57,7 +61,7 @@ extension FieldConstraint.Rule {
         case .notEmpty:
             let type = notes.valueSchema["type"]
             notes.keywords.append((type == "array" ? "minItems" : type == "object" ? "minProperties" : "minLength", 1))
-        case .maximumLength(let limit):
+        case .maximumLength(let limit), .maximumSize(let limit):
             notes.keywords.append(("maxLength", .integer(limit)))
         case .maximumCount(let limit):
             notes.keywords.append(("maxItems", .integer(limit)))
@@ -74,9 +78,9 @@ extension FieldConstraint.Rule {
 /// A rule that involves two fields of a request.
 package enum FieldRelation: Sendable {
     /// At least one of the fields must have a value that is not empty.
-    case either(any CodingKey, or: any CodingKey, nextStep: String)
+    case atLeastOne(of: any CodingKey, any CodingKey, nextStep: String)
     /// At most one of the fields may have a value.
-    case notBoth(any CodingKey, and: any CodingKey)
+    case atMostOne(of: any CodingKey, any CodingKey)
 
     private static let emptyValues: [JSONValue] = [.null, "", []]
 
@@ -84,11 +88,11 @@ package enum FieldRelation: Sendable {
     func violation(by object: JSONValue) -> FieldError? {
         func value(_ field: any CodingKey) -> JSONValue { object[field.stringValue] ?? .null }
         switch self {
-        case .either(let first, let second, let nextStep):
+        case .atLeastOne(let first, let second, let nextStep):
             guard [value(first), value(second)].allSatisfy(FieldRelation.emptyValues.contains) else { return nil }
             let reason = value(first) == .null ? "is missing" : "is empty"
             return FieldError(path: first.stringValue, reason: reason, nextStep: nextStep)
-        case .notBoth(let first, let second):
+        case .atMostOne(let first, let second):
             guard value(first) != .null, value(second) != .null else { return nil }
             return FieldError(
                 path: first.stringValue, reason: "cannot be combined with \"\(second.stringValue)\"",
@@ -99,10 +103,10 @@ package enum FieldRelation: Sendable {
     /// The JSON Schema of the objects that break the rule.
     var violationSchema: JSONValue {
         switch self {
-        case .either(let first, let second, _):
+        case .atLeastOne(let first, let second, _):
             let empty: JSONValue = ["enum": .array(FieldRelation.emptyValues)]
             return ["properties": .object([(first.stringValue, empty), (second.stringValue, empty)])]
-        case .notBoth(let first, let second):
+        case .atMostOne(let first, let second):
             let present: JSONValue = ["not": ["type": "null"]]
             return [
                 "required": [.string(first.stringValue), .string(second.stringValue)],

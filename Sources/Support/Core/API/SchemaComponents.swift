@@ -29,7 +29,8 @@ package final class SchemaComponents {
 
     /// Requires the values of a type to also match another schema.
     ///
-    /// The schema is added as a condition, which validators check and client generators ignore.
+    /// The schema is added as a condition, which validators check and client generators ignore. It replaces any
+    /// earlier refinement of the type.
     package func refine(_ type: (some Decodable).Type, with refinement: JSONValue) {
         _ = schema(of: type)
         components[ObjectIdentifier(type)]?.schema?.set("if", ["type": "object"])

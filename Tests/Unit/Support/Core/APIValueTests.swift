@@ -11,6 +11,8 @@ import Testing
         struct Line: APIRequest {
             var article: String
             var parts: [StringOr<Line>]?
+
+            static var constraints: [FieldConstraint] { [FieldConstraint(CodingKeys.article, .maximumSize(3))] }
         }
 
         var note: String?
@@ -48,6 +50,7 @@ import Testing
             "must be a string or an object, not a number"
         ),
         (#"{"lines":[],"count":1.5}"#, "count", "must be a whole number that fits in 64 bits"),
+        (#"{"lines":[{"article":"thé"}]}"#, "lines[0].article", "has more than 3 bytes of UTF-8"),
         (#"{"lines":[],"size":"huge"}"#, "size", #"cannot be "huge""#),
         (#"{"lines":[],"due":5}"#, "due", "is not a timestamp such as 2027-01-04T08:00:00Z"),
         (#"{"lines":[],"count":null}"#, "count", "must not be null"),
@@ -100,8 +103,8 @@ import Testing
 
         static var relations: [FieldRelation] {
             [
-                .either(CodingKeys.card, or: CodingKeys.vouchers, nextStep: "Pay."),
-                .notBoth(CodingKeys.card, and: CodingKeys.vouchers),
+                .atLeastOne(of: CodingKeys.card, CodingKeys.vouchers, nextStep: "Pay."),
+                .atMostOne(of: CodingKeys.card, CodingKeys.vouchers),
             ]
         }
     }
