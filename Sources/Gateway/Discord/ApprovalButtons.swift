@@ -195,8 +195,8 @@ extension ApprovalPrompt.Request {
         return rendered.isComplete ? [.happened, .retry, .failed] : []
     }
 
-    /// Returns the message's buttons. Their ids have the key by which a later leader finds the message, so a message
-    /// without answers has a disabled button.
+    /// Returns the message's buttons. A later leader finds the message by the key in a button's id. A message that
+    /// offers no answers therefore gets one disabled button.
     func components(key: String) -> [JSONValue] {
         guard !buttons.isEmpty else {
             return [["type": 2, "style": 2, "label": "Use the web UI", "custom_id": .string(key), "disabled": true]]

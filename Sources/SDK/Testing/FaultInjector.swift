@@ -51,7 +51,7 @@ final class FaultInjector: Sendable {
 
     /// Answers tool calls from a recording instead of running the tools.
     func answerTools(from calls: [EvaluationCase.Call]) {
-        // A call that is rejected again does not reach its tool, so its record would answer the next call.
+        // Rejected calls never reach their tool. A later call of the same tool would consume their records.
         state.withLock { $0.recordedTools = Recording(calls.filter { $0.outcome != .rejected }) }
     }
 

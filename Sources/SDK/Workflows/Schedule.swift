@@ -189,7 +189,7 @@ public struct Schedule: Workflow, InternalProperties {
         let problem = failure.map { "; the previous start failed: \($0.message)" } ?? ""
         context.setCustomStatus("starts \(workflow) at \(time.rfc3339)\(problem)")
         try context.setSearchAttribute(time.rfc3339, for: "nextStart")
-        try context.setSearchAttribute(failure == nil ? nil : "failed", for: "previousStart")
+        try context.setSearchAttribute(failure == nil ? nil : "failed", for: "previousStartStatus")
         // Removing an attribute cannot fail.
         defer { try? context.setSearchAttribute(nil, for: "nextStart") }
         try await context.sleep(until: time, step: step)

@@ -84,7 +84,9 @@ struct WorkflowDocument {
                 step.outputBytes = value.text.utf8.count
             }
         }
-        let hasChild = request.kind == .workflow || end?.value != nil && request.mayHaveChild(after: end)
+        // A failed step without a worker's report may have timed out before any child started.
+        let hasSucceededInChild = end?.value != nil && request.mayHaveChild(after: end)
+        let hasChild = request.kind == .workflow || hasSucceededInChild
         if waiting?.kind == .workflow || hasChild && end?.isInherited != true {
             step.workflowId = WorkflowGrain.child(of: snapshot.workflowID, step: request.number)
         }

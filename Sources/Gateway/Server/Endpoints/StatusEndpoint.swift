@@ -19,9 +19,10 @@ struct StatusEndpoint: Sendable {
         let endpoint = from(context)
         let document = try await endpoint.status(of: workflowID, wait: wait, for: context.holder)
         // Most documents refer to no blob, and are forwarded without being parsed.
-        // The others are not decoded either, because a newer silo may have added fields or values.
-        guard !BlobID.all(in: document).isEmpty, case let workflow = try JSONValue(parsing: document),
-            let result = workflow["result"], let output = result["output"], let reference = BlobReference(output.text)
+        guard !BlobID.all(in: document).isEmpty else { return Reply(encoded: .json(.ok, text: document)) }
+        // The document is edited as untyped JSON, so that the fields of a newer silo are preserved.
+        let workflow = try JSONValue(parsing: document)
+        guard let result = workflow["result"], let output = result["output"], let reference = BlobReference(output.text)
         else { return Reply(encoded: .json(.ok, text: document)) }
         let blobs = endpoint.calls.cluster.blobs(of: workflowID)
         let size = try await blobs.info(of: reference.id).size

@@ -26,7 +26,7 @@ struct OpenAPIDocument: Sendable {
         }
         describeWorkflowInputs(in: components)
         describeNotificationData(in: components)
-        describeAttachmentSources(in: components)
+        describeAttachmentRules(in: components)
         return [
             "openapi": "3.1.0",
             "info": [
@@ -68,7 +68,7 @@ struct OpenAPIDocument: Sendable {
     }
 
     /// Adds the rules that an attachment needs an id, a URL or base64 data, and that its size fits in 64 bits.
-    private func describeAttachmentSources(in components: SchemaComponents) {
+    private func describeAttachmentRules(in components: SchemaComponents) {
         let base64 = "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$"
         let sources: [JSONValue.Member] = [
             ("id", ["type": "string"]), ("url", ["type": "string"]),

@@ -9,11 +9,11 @@ export function open(main, {query, signal}) {
   const inputs = new Map();
   const change = (id, what) => api(`${workflowPath(id)}/${what}`, {method: 'POST'}).then(load);
   const nextStart = ({customStatus, searchAttributes}) => {
-    const {nextStart: time, previousStart} = searchAttributes ?? {};
+    const {nextStart: time, previousStartStatus} = searchAttributes ?? {};
     if (!time) return customStatus ?? '';
     return [
       h('time', {title: new Date(time).toLocaleString()}, ago(time)),
-      previousStart === 'failed' && h('small', {class: 'failed'}, customStatus),
+      previousStartStatus === 'failed' && h('small', {class: 'failed'}, customStatus),
     ];
   };
   async function load() {

@@ -75,9 +75,9 @@ struct GatewayClient: Sendable {
                         + "`\(programName) workflow approve \(answer.workflowID.shellQuoted) \(step.name.shellQuoted)`")
             case .unknownOutcome:
                 lines.append(
-                    "The outcome of a call is unknown: \(request.error ?? "") Find out what became of it, and use the "
-                        + "web UI or run `\(programName) workflow resolve \(request.id.shellQuoted) "
-                        + "--as happened|retry|failed`")
+                    "The outcome of a call is unknown. Check whether it took effect. Then use the web UI, or run "
+                        + "`\(programName) workflow resolve \(request.id.shellQuoted) --as ANSWER`, where ANSWER is "
+                        + "happened, retry or failed. Error: \(request.error ?? "")")
             }
         }
         // Check only the first few children. There can be thousands, and most are blocked for the same reason.
