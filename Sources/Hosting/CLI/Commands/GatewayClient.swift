@@ -62,24 +62,22 @@ struct GatewayClient: Sendable {
         return answer
     }
 
+    /// Tells the user how to answer the approval request of a step.
+    private func advice(for step: API.Step, of workflowID: String) -> String {
+        guard let request = step.approvalRequest, request.kind == .unknownOutcome else {
+            return "Step \"\(step.name)\" is waiting for approval. Use the web UI, or run "
+                + "`\(programName) workflow approve \(workflowID.shellQuoted) \(step.name.shellQuoted)`"
+        }
+        return "The outcome of a call is unknown. Check whether it took effect. Then use the web UI, or run "
+            + "`\(programName) workflow resolve \(request.id.shellQuoted) --as ANSWER`, where ANSWER is happened, "
+            + "retry or failed. Error: \(request.error ?? "")"
+    }
+
     /// Describes the errors and pending approvals that block a workflow or its child workflows.
     private func blockers(of answer: WorkflowResponse) async -> [String] {
         guard !answer.isFinal else { return [] }
         var lines = answer.workflow.error.map { ["\(answer.workflowID): \($0)"] } ?? []
-        for step in answer.waitingSteps {
-            guard let request = step.approvalRequest else { continue }
-            switch request.kind {
-            case .approval:
-                lines.append(
-                    "Step \"\(step.name)\" is waiting for approval. Use the web UI, or run "
-                        + "`\(programName) workflow approve \(answer.workflowID.shellQuoted) \(step.name.shellQuoted)`")
-            case .unknownOutcome:
-                lines.append(
-                    "The outcome of a call is unknown. Check whether it took effect. Then use the web UI, or run "
-                        + "`\(programName) workflow resolve \(request.id.shellQuoted) --as ANSWER`, where ANSWER is "
-                        + "happened, retry or failed. Error: \(request.error ?? "")")
-            }
-        }
+        lines += answer.waitingSteps.filter { $0.approval != nil }.map { advice(for: $0, of: answer.workflowID) }
         // Check only the first few children. There can be thousands, and most are blocked for the same reason.
         for child in answer.waitingSteps.compactMap(\.workflowId).prefix(3) {
             let outcome = await attemptAll { HTTPRequest(url: "\($0)/v1/workflows/\(child.percentEncoded())") }
