@@ -193,6 +193,8 @@ class TestPageSocket(BrowserCase):
         self.say(page, "say 3")
         expected = ["say 300", words(300), "say 3", words(3)]
         expect(page.locator(".message")).to_have_text(expected)
+        # The streamed text is complete before the answer is stored. The button is enabled only after that.
+        expect(page.get_by_role("button", name="Send")).to_be_enabled()
         (conversation,) = self.session()["conversations"]
         stored = self.user.send("GET", f"/v1/conversations/{conversation['id']}")[1]["messages"]
         assert [message["content"] for message in stored] == expected
