@@ -1,5 +1,6 @@
 """Tests the WebSocket gateway with PyPI's `websockets` as the client."""
 
+import asyncio
 import contextlib
 import datetime
 import http.client
@@ -274,7 +275,7 @@ class TestConnection(ChannelCase):
         assert [message["content"] for message in ada.get("/v1/conversations/chat")["messages"]] == expected
 
 
-def test_open_gateway_serves_wss(clusters, cleanup, tmp_path):
+def test_open_gateway_serves_wss(clusters, tmp_path):
     key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name.from_rfc4514_string("CN=localhost")
     now, day = datetime.datetime.now(datetime.UTC), datetime.timedelta(days=1)
     certificate = x509.CertificateBuilder(name, name, key.public_key(), 1, now - day, now + day)
@@ -284,14 +285,25 @@ def test_open_gateway_serves_wss(clusters, cleanup, tmp_path):
     settings = {f"gateway.tls.{part}": file for part, file in files.items()}
     cluster = clusters.start(partitions=2, settings=settings)
     tls = {"ssl": ssl.create_default_context(cafile=files["certificate"]), "server_hostname": "localhost"}
-    client = Client(cleanup.enter_context(open_socket(cluster.gateway, **tls)))
-    id = client.call("start", workflow="announce", input={"topic": "memo", "count": 50})["workflowId"]
-    assert client.events(client.follow("Workflow", workflowId=id))[-1]["data"]["status"] == "completed"
-    client.connection.close()
-    assert client.close_code() == 1000
-    # Without credentials, only the Origin check keeps other web sites out.
-    with pytest.raises(websockets.InvalidStatus), open_socket(cluster.gateway, origin=ORIGIN, **tls):
-        pass
+    url = "ws" + cluster.gateway.removeprefix("http") + "/v1/ws"
+
+    # The synchronous client uses one TLS connection from two threads, and its handshake sometimes stalls.
+    async def talk():
+        async with websockets.connect(url, proxy=None, **tls) as socket:
+            start = {"type": "start", "id": "1", "workflow": "announce", "input": {"topic": "memo", "count": 50}}
+            await socket.send(json.dumps(start))
+            id = json.loads(await socket.recv())["data"]["workflowId"]
+            await socket.send(json.dumps({"type": "followWorkflow", "id": "2", "workflowId": id}))
+            messages = []
+            while (message := json.loads(await socket.recv()))["type"] in ("result", "event"):
+                messages.append(message)
+            assert (message["type"], messages[-1]["data"]["status"]) == ("end", "completed")
+        assert socket.close_code == 1000
+        # Without credentials, only the Origin check keeps other web sites out.
+        with pytest.raises(websockets.InvalidStatus):
+            await websockets.connect(url, proxy=None, origin=ORIGIN, **tls)
+
+    asyncio.run(asyncio.wait_for(talk(), 120))
 
 
 @pytest.mark.cluster(gateways=2, shared=False)
