@@ -73,8 +73,9 @@ public struct ConversationReference: Sendable {
     /// - Parameters:
     ///   - text: The message's text.
     ///   - attachments: The images and files that accompany the text, up to 100 MiB each. The default is none.
-    ///   - messageID: An id that makes the call idempotent. If you send the same id again, for example after a timeout
-    ///     or from another process, the call waits for the same answer and adds no message. The default is a new id.
+    ///   - messageID: An id of 1 to 128 characters that makes the call idempotent. If you send the same id again, for
+    ///     example after a timeout or from another process, the call waits for the same answer and adds no message. The
+    ///     default is a new id.
     ///   - ifBusy: What happens if the agent is still answering an earlier message. By default, this message waits.
     ///   - timeout: The maximum time to wait. The agent continues to work after a timeout. The default is 5 minutes.
     ///   - includesReasoning: Whether events include the model's reasoning. The default is `false`.
@@ -106,14 +107,18 @@ public struct ConversationReference: Sendable {
         onEvent: (@Sendable (ConversationEvent) async throws -> Void)?
     ) async throws -> (text: String, usage: TokenUsage) {
         let end = ContinuousClock.now + time
-        let name = message ?? UUID().uuidString.lowercased()
+        let chosen = try message.map(MessageID.init)
+        let name = chosen?.text ?? UUID().uuidString.lowercased()
         let listener = try ConversationListener(
             cluster, id, until: end, includesReasoning: includesReasoning, onEvent: onEvent)
         try await listener.subscribe()
         let count = try await listener.entryCount()
         let progress = message == nil ? .new : try await progress(of: text, attachments, as: name, amongFirst: count)
         switch progress {
-        case .new: try await deliver(text, attachments, as: name, ifBusy: ifBusy)
+        case .new:
+            let incoming = Conversation.IncomingMessage(
+                id: name, text: text, attachments: attachments.isEmpty ? nil : attachments)
+            try await deliver(incoming, deduplicatedBy: chosen, ifBusy: ifBusy)
         case .received: break
         case .answered(let known):
             return (try known.answer(), known.usage ?? TokenUsage(inputTokens: 0, outputTokens: 0))
@@ -132,19 +137,21 @@ public struct ConversationReference: Sendable {
     /// - Parameters:
     ///   - text: The message's text.
     ///   - attachments: The images and files that accompany the text, up to 100 MiB each. The default is none.
-    ///   - name: An id of 1 to 100 bytes that makes the call idempotent.
+    ///   - name: An id of 1 to 128 characters that makes the call idempotent.
     ///   - ifBusy: What happens if the agent is still answering an earlier message. By default, this message waits.
     /// - Throws: `OrchestraError` with `conflict` if the id was used for another message, `ifBusy` rejects the message,
     ///   or the conversation has ended.
     public func post(
         _ text: String, attachments: [Attachment] = [], messageID name: String, ifBusy: BusyPolicy = .queue
     ) async throws(OrchestraError) {
+        let chosen = try MessageID(name)
         var stored: [Attachment] = []
         for attachment in attachments { stored.append(try await cluster.blobs(of: id).store(attachment)) }
         let workflow = try cluster.grain(WorkflowGrain.self, key: id)
         let count = try await workflow.elements(of: ConversationEntry.list, limit: 1).page.count
         guard case .new = try await progress(of: text, stored, as: name, amongFirst: count) else { return }
-        try await deliver(text, stored, as: name, ifBusy: ifBusy)
+        let incoming = Conversation.IncomingMessage(id: name, text: text, attachments: stored.isEmpty ? nil : stored)
+        try await deliver(incoming, deduplicatedBy: chosen, ifBusy: ifBusy)
     }
 
     private enum MessageProgress {
@@ -174,13 +181,14 @@ public struct ConversationReference: Sendable {
     }
 
     private func deliver(
-        _ text: String, _ attachments: [Attachment], as name: String, ifBusy: BusyPolicy
+        _ incoming: Conversation.IncomingMessage, deduplicatedBy chosen: MessageID?, ifBusy: BusyPolicy
     ) async throws(OrchestraError) {
-        let incoming = Conversation.IncomingMessage(
-            id: name, text: text, attachments: attachments.isEmpty ? nil : attachments)
+        let workflow = try cluster.grain(WorkflowGrain.self, key: id)
         var signal = DeliverSignal("message", text: try await cluster.blobs(of: id).offload(Payload(incoming)))
         signal.ifBusy = ifBusy == .queue ? nil : ifBusy
-        _ = try await cluster.grain(WorkflowGrain.self, key: id).send(signal, requestID: "message-\(name)")
+        var requestID: String?
+        if let chosen { requestID = chosen.requestID(inRun: try await workflow.query(GetRunID()).value) }
+        _ = try await workflow.send(signal, requestID: requestID)
     }
 
     /// Returns the conversation's messages so far, without the agent's instructions.

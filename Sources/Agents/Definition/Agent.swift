@@ -104,7 +104,7 @@ public struct AgentContext: Sendable {
     var transcripts: TranscriptCache?
 
     /// The id of the workflow's run, which differs if a workflow id is reused. A task id ends with it.
-    var runID: String { String(taskID.dropFirst(workflowID.count).drop { $0 != "@" }.dropFirst()) }
+    var runID: String { taskID.split(atLast: "/")?.tail.split(atLast: "@")?.tail ?? "" }
     /// The name of the agent that runs the task.
     var agentName = ""
     /// The message that the task's conversation works on.

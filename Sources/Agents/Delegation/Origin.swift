@@ -1,6 +1,7 @@
 import OrchestraCore
 import OrchestraKernel
 import OrchestraModels
+import OrchestraWorkflows
 
 /// The message that a conversation works on, which may belong to a conversation further up the chain of parents.
 ///
@@ -35,11 +36,11 @@ struct Origin: Codable, Sendable, Hashable {
 }
 
 extension AgentContext {
-    /// The id of the outermost conversation. The id of a child workflow is its parent's id, a dot and a number.
+    /// The id of the outermost conversation.
     package var conversationID: String {
-        var id = workflowID[...]
-        for _ in 0..<(origin.depth ?? 0) { id = id[..<(id.lastIndex(of: ".") ?? id.endIndex)] }
-        return String(id)
+        var id = workflowID
+        for _ in 0..<(origin.depth ?? 0) { id = StepID(child: id)?.workflow ?? id }
+        return id
     }
 
     /// The id of the user's message that led to the task. A conversation with an input uses its own id.

@@ -19,9 +19,9 @@ struct TurnSelection: Codable, Sendable {
     static let activity = Activity("orchestra.evaluation.select") { (selection: TurnSelection, context) -> [Turn] in
         var turns: [Turn] = []
         for name in selection.conversations {
-            let match = name.wholeMatch(of: /(.+)#([0-9]{1,9})/)
-            let id = match.map { String($0.1) } ?? name
-            let wanted = match.flatMap { Int($0.2) }
+            let parts = name.split(atLast: "#")
+            let wanted = parts.flatMap { UInt32($0.tail) }.map(Int.init)
+            let id = wanted == nil ? name : parts?.head ?? name
             do throws(OrchestraError) {
                 let key = try context.cluster.grain(WorkflowGrain.self, key: id).id.key
                 let answered = try await context.cluster.recordedTranscript(of: key, largeMessageBytes: 0).answeredTurns

@@ -185,6 +185,9 @@ struct GatewayAPI: Sendable {
             Endpoint(
                 "decide", summary: "Approves or rejects an approval request. The first decision is final.",
                 for: .decide, or: [.runWorkflows]), handler: actions.decide)
+        // A proxy may decode the slash in the id. This is the same operation, so the OpenAPI document omits it.
+        routes.post(
+            "/v1/approvals/{id}/{step}", Endpoint("decide", for: .decide, or: [.runWorkflows]), handler: actions.decide)
     }
 
     /// Adds the endpoints for OpenAI clients, conversations and the Model Context Protocol.

@@ -35,12 +35,12 @@ extension Turn {
     }
 
     mutating func startChild(_ workflow: String, _ input: Payload, step: Int) throws {
-        let id = WorkflowGrain.child(of: key, step: step)
-        let parent = "\(key)/\(step)"
+        let parent = StepID(workflow: key, number: step)
+        let id = parent.childID
         try append("\(WorkflowGrain.type)/\(id)", to: WorkflowErasure.children)
         let event = WorkflowStartEvent(
             workflowId: id, workflow: workflow, input: input.text, acceptedAt: now, gateway: "",
-            traceParent: traceParent(ofStep: parent), inputIsJSON: input.isJSON, parent: parent,
+            traceParent: traceParent(ofStep: parent), inputIsJSON: input.isJSON, parent: parent.description,
             caller: identity.recorded, priority: childScheduling.priority, fairnessKey: childScheduling.fairnessKey)
         try append(
             OutgoingRecord(
@@ -49,9 +49,9 @@ extension Turn {
     }
 
     /// Returns the `traceparent` header for a child workflow that a step starts.
-    private func traceParent(ofStep step: String) -> String? {
+    private func traceParent(ofStep step: StepID) -> String? {
         guard let trace = traceParent.flatMap(TraceParent.init), trace.isSampled else { return traceParent }
-        return trace.child(named: step).header
+        return trace.child(named: step.description).header
     }
 
     /// The application's workflows. Only turns of ``WorkflowGrain`` have them.

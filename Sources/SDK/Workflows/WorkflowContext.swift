@@ -245,7 +245,7 @@ public struct WorkflowContext: Sendable {
         return try await value(
             StepCommand(request, sameAs: child) { turn, number in
                 try turn.startChild(Child.name, input, step: number)
-                if let entry = entry(WorkflowGrain.child(of: turn.key, step: number)) {
+                if let entry = entry(StepID(workflow: turn.key, number: number).childID) {
                     try turn.append(MessageCoding.encode(entry), toList: DurableList<JSONDocument>.written.name)
                 }
                 return nil
@@ -310,7 +310,7 @@ public struct WorkflowContext: Sendable {
             act: { turn, number in
                 let key = try id.map { try turn.resolve($0, acrossTenants: acrossTenants) }
                 let child = try GrainID(
-                    type: WorkflowGrain.type, key: key ?? WorkflowGrain.child(of: turn.key, step: number))
+                    type: WorkflowGrain.type, key: key ?? StepID(workflow: turn.key, number: number).childID)
                 var start = StartWorkflow(workflow: workflow, input: input, isChecked: true)
                 start.priority = turn.childScheduling.priority
                 start.fairnessKey = turn.childScheduling.fairnessKey

@@ -88,7 +88,7 @@ struct WorkflowDocument {
         let hasSucceededInChild = end?.value != nil && request.mayHaveChild(after: end)
         let hasChild = request.kind == .workflow || hasSucceededInChild
         if waiting?.kind == .workflow || hasChild && end?.isInherited != true {
-            step.workflowId = WorkflowGrain.child(of: snapshot.workflowID, step: request.number)
+            step.workflowId = StepID(workflow: snapshot.workflowID, number: request.number).childID
         }
         if let waiting,
             let approval = ApprovalRequest(

@@ -122,7 +122,8 @@ struct WorkflowEvents {
         API.StepEvent(
             name: step.name, kind: step.kind.rawValue, target: step.target, status: .waiting,
             queuedAt: Timestamp(millisecondsSinceEpoch: step.at),
-            approval: step.kind == .approval ? "\(snapshot.workflowID)/\(step.number)" : nil)
+            approval: step.kind == .approval
+                ? StepID(workflow: snapshot.workflowID, number: step.number).description : nil)
     }
 
     private func event(for completion: StepCompletion) -> API.StepEvent {

@@ -41,7 +41,7 @@ extension OrchestraClient {
                 WorkflowHistory.Step(
                     request: request, value: end?.value, failure: end?.failure,
                     child: hasChild && end?.isInherited != true
-                        ? WorkflowGrain.child(of: workflow.id.key, step: request.number) : nil))
+                        ? StepID(workflow: workflow.id.key, number: request.number).childID : nil))
         }
         return history
     }

@@ -70,7 +70,7 @@ public struct ApprovalRequest: Codable, Sendable, Hashable {
         guard step.kind == .approval, let content = ApprovalContent(json: step.input) else { return nil }
         // An inbox has many requests, so each shows only the decisions on the same step.
         self.pastDecisions = pastDecisions.filter { $0.step == step.name }
-        id = "\(workflow)/\(waiting.number)"
+        id = StepID(workflow: workflow, number: waiting.number).description
         workflowID = workflow
         self.step = step.name
         kind = content.kind
@@ -86,17 +86,16 @@ public struct ApprovalRequest: Codable, Sendable, Hashable {
     /// The attributes that a workflow's listing has while a request is pending. Applications cannot set this name.
     static let listingAttributes = ["$awaitsApproval": "true"]
 
-    /// Splits the id of a request into the workflow's id and the step's number.
+    /// Returns the step that has made the request with the given id.
     ///
     /// - Throws: ``OrchestraError`` with `notFound` for a text that is not such an id.
-    package static func parse(id: String) throws(OrchestraError) -> (workflow: String, step: Int) {
-        guard let slash = id.lastIndex(of: "/"), slash > id.startIndex, let step = Int(id[id.index(after: slash)...])
-        else {
+    package static func parse(id: String) throws(OrchestraError) -> StepID {
+        guard let step = StepID(id) else {
             throw OrchestraError(
                 .notFound, "\"\(id.prefix(100))\" is not the id of an approval request.",
-                nextStep: "Use an id such as order-7/3 from the list of requests. In a URL, write the slash as %2F.")
+                nextStep: "Use an id such as order-7/3 from the list of requests.")
         }
-        return (String(id[..<slash]), step)
+        return step
     }
 }
 
@@ -167,9 +166,9 @@ extension OrchestraClient {
     public func submitApproval(
         _ request: ApprovalRequest, _ decision: Approval, timeout: Duration = .seconds(10)
     ) async throws(OrchestraError) {
-        let (workflow, step) = try ApprovalRequest.parse(id: request.id)
-        _ = try await grain(WorkflowGrain.self, key: workflow).send(
-            SubmitApproval(step: step, decision), timeout: timeout)
+        let step = try ApprovalRequest.parse(id: request.id)
+        _ = try await grain(WorkflowGrain.self, key: step.workflow).send(
+            SubmitApproval(step: step.number, decision), timeout: timeout)
     }
 
     /// Lists the pending approval requests of several groups, or of all groups if `groups` is `nil`.

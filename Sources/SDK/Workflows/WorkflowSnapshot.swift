@@ -194,8 +194,8 @@ public struct CancelWorkflow: GrainCommand {
 
     /// The reason, which is stored as the workflow's error. If it is `nil`, "cancelled" is stored.
     public var reason: String?
-    /// The parent workflow's step as `id/number`, if the parent sends the cancellation.
-    var parent: String?
+    /// The parent workflow's step, if the parent sends the cancellation.
+    var parent: StepID?
     /// Whether a workflow that has already started is left unchanged.
     var onlyPreventsStart: Bool?
 
@@ -206,7 +206,7 @@ public struct CancelWorkflow: GrainCommand {
         self.reason = reason
     }
 
-    init(reason: String?, parent: String) {
+    init(reason: String?, parent: StepID) {
         self.reason = reason
         self.parent = parent
     }

@@ -78,3 +78,14 @@ extension UInt8 {
     /// The line feed character.
     package static let newline = UInt8(ascii: "\n")
 }
+
+extension String {
+    /// Returns the parts before and after the last occurrence of a separator, or `nil` if there is none.
+    ///
+    /// Unlike `split(separator:)`, it also finds a separator that forms one character with its neighbor.
+    package func split(atLast separator: Unicode.Scalar) -> (head: String, tail: String)? {
+        let scalars = unicodeScalars
+        guard let index = scalars.lastIndex(of: separator) else { return nil }
+        return (String(scalars[..<index]), String(scalars[scalars.index(after: index)...]))
+    }
+}

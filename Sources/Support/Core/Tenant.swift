@@ -36,6 +36,11 @@ package struct Tenant: Sendable, Hashable, Codable {
     /// Returns the cluster-wide key for a name by adding the tenant's prefix, unless the name already has it.
     package func key(_ name: String) -> String { name.utf8.starts(with: prefix.utf8) ? name : prefix + name }
 
+    /// Returns a key without this tenant's prefix.
+    package func localName(of key: String) -> String {
+        owns(key) ? String(decoding: key.utf8.dropFirst(prefix.utf8.count), as: UTF8.self) : key
+    }
+
     /// Resolves a name that this tenant's code uses to a key that belongs to the tenant.
     ///
     /// - Throws: ``OrchestraError`` with `forbidden` if code without a tenant names a key of a tenant.

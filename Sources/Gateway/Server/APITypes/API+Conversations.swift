@@ -19,7 +19,10 @@ extension API {
         var reasoning: Bool?
 
         static var constraints: [FieldConstraint] {
-            [FieldConstraint(CodingKeys.attachments, .maximumCount(WorkflowAdmission.maximumAttachments))]
+            [
+                FieldConstraint(CodingKeys.attachments, .maximumCount(WorkflowAdmission.maximumAttachments)),
+                FieldConstraint(CodingKeys.message, .notEmpty, .maximumLength(MessageID.maximumLength)),
+            ]
         }
 
         static var relations: [FieldRelation] {

@@ -176,7 +176,7 @@ extension API {
 extension FieldConstraint {
     /// The rules for a workflow id that a caller chooses.
     fileprivate static func workflowID(_ field: some CodingKey) -> FieldConstraint {
-        FieldConstraint(field, .notEmpty, .pattern(#"^[^\x00]+$"#), .maximumLength(TriggerEndpoint.maximumIDLength))
+        FieldConstraint(field, .notEmpty, .pattern(#"^[^\x00]+$"#), .maximumLength(ChosenWorkflowID.maximumLength))
     }
 }
 

@@ -38,17 +38,13 @@ struct ActionEndpoint: Sendable {
         guard DeliverSignal.isName(body.signal) else {
             throw Problem.invalid("The field \"signal\" is not a valid name.", "Use a name of 1 to 200 bytes.")
         }
-        guard id.utf8.count <= TriggerEndpoint.maximumIDLength else {
-            throw Problem.invalid(
-                "The workflow id is too long.", "Use at most \(TriggerEndpoint.maximumIDLength) bytes.")
-        }
+
         let name = body.workflow
         let input = Payload(body.input)
         let value = Payload(body.value ?? .string(""))
         context.audit?.note(["name": name, "signal": body.signal])
         try admission.check(name, input)
         try limits.check(largeInputSize: value.text.utf8.count)
-        try await admission.checkChosenID(id, self.calls, by: context.caller)
         try await admission.checkQuota(id, size: input.text.utf8.count, isSchedule: name == Schedule.name, calls)
         var start = StartWorkflow(name, try await calls.offload(input: input, of: name, id: id))
         start.signal = DeliverSignal(body.signal, text: try await calls.cluster.blobs(of: id).offload(value))
@@ -76,21 +72,23 @@ struct ActionEndpoint: Sendable {
         return Reply(encoded: .json(.ok, text: json.utf8))
     }
 
-    /// Handles `POST /v1/approvals/{id}`. The id consists of the workflow id, a slash and the step number.
+    /// Handles `POST /v1/approvals/{id}`. The slash in the id may be written as it is or as `%2F`.
     func decide(
         _ body: API.DecisionRequest, request: Request, context: Routes.Context
     ) async throws -> Reply<API.Decision> {
-        let id = try context.workflowID(isChange: true)
-        let (workflow, step) = try ApprovalRequest.parse(id: id)
-        context.audit?.note(workflow: workflow, ["approval": id])
+        let segments = try [context.pathParameter("id")] + [context.parameters.get("step")].compactMap(\.self)
+        let named = try ApprovalRequest.parse(id: segments.joined(separator: "/"))
+        let step = StepID(workflow: try context.principal.key(named.workflow, isChange: true), number: named.number)
+        let id = step.description
+        context.audit?.note(workflow: step.workflow, ["approval": id])
         let decision = Approval(body)
         context.audit?.note([
             "decision": decision.resolution?.rawValue ?? API.Verdict(decision).rawValue,
             "edited": "\(decision.edited != nil)",
         ])
         // `WorkflowCalls.send` would report a decision that does not fit the request as an internal error.
-        let decided = try await calls.from(context).cluster.grain(WorkflowGrain.self, key: workflow).send(
-            SubmitApproval(step: step, decision), timeout: limits.callTimeout * 2)
+        let decided = try await calls.from(context).cluster.grain(WorkflowGrain.self, key: step.workflow).send(
+            SubmitApproval(step: step.number, decision), timeout: limits.callTimeout * 2)
         return try Reply(
             API.Decision(
                 id: id, decision: API.Verdict(decided), resolution: decided.resolution, decidedBy: decided.decidedBy))
@@ -129,7 +127,7 @@ struct ActionEndpoint: Sendable {
             try admission.check(name, given)
             input = try await calls.offload(input: given, of: name, id: original)
         }
-        if let id { try await admission.checkChosenID(id, self.calls, by: context.caller) }
+
         let forked = try await calls.cluster.grain(WorkflowGrain.self, key: original)
             .fork(from: body.from, input, id: id, timeout: limits.callTimeout * 2)
         context.audit?.note(workflow: forked.id.key, ["original": original, "step": body.from])

@@ -64,7 +64,7 @@ struct ConversationEndpoint: Sendable {
         let attachments = (body.attachments ?? []).map(Attachment.init(requested:))
         context.audit?.note(["agent": body.agent])
         try admission.limits.check(largeInputSize: body.text.utf8.count)
-        try await admission.checkChosenID(id, self.calls, by: context.caller)
+
         try await admission.checkQuota(id, size: body.text.utf8.count, calls)
         let agent = try agents.named(body.agent).name
         var stored: [Attachment] = []

@@ -26,10 +26,6 @@ struct TriggerEndpoint: Sendable {
     let traces: TraceSource
     let now: @Sendable () -> Timestamp
 
-    /// The maximum length of a workflow id, in bytes. It leaves space for the number that is appended to form the id of
-    /// a child workflow or a scheduled run.
-    static let maximumIDLength = GrainID.maximumKeyLength - 12
-
     func start(
         _ trigger: API.StartRequest, request: Request, context: Routes.Context
     ) async throws -> Reply<API.AcceptedWorkflow> {
@@ -44,16 +40,10 @@ struct TriggerEndpoint: Sendable {
         let id =
             trigger.id ?? key.map { WorkflowIdentity.id(forKey: $0, of: context.caller) }
             ?? ids.next(now: now, using: &random)
-        let grain = try GrainID(type: WorkflowGrain.type, key: context.principal.key(id, isChange: true))
-        context.audit?.note(workflow: grain.key, ["name": trigger.workflow])
-        let surplus = grain.key.utf8.count - TriggerEndpoint.maximumIDLength
-        guard surplus <= 0 else {
-            throw Problem(
-                .badRequest, code: "invalidArgument", detail: "The id is too long at \(id.utf8.count) bytes.",
-                nextStep: "Use at most \(id.utf8.count - surplus) bytes, so that the ids of child workflows also fit.")
-        }
+        let workflowID = try ChosenWorkflowID(context.principal.key(id, isChange: true)).key
+        context.audit?.note(workflow: workflowID, ["name": trigger.workflow])
         var event = WorkflowStartEvent(
-            workflowId: grain.key,
+            workflowId: workflowID,
             workflow: trigger.workflow, input: input.text,
             inputDigest: input.digest(of: trigger.workflow, at: trigger.startAt),
             acceptedAt: now, gateway: nodeID, traceParent: span.header,
@@ -61,10 +51,10 @@ struct TriggerEndpoint: Sendable {
         let isChosen = key != nil || trigger.id != nil
         let earlier = !isChosen ? Earlier.none : try await earlier(event, context.caller)
         if earlier == .sameBody { return try accept(event.workflowId, isReplay: true) }
-        if trigger.id != nil { try await admission.checkChosenID(grain.key, calls, by: context.caller) }
+
         try await admission.checkQuota(
-            grain.key, size: event.input.utf8.count, isSchedule: event.workflow == Schedule.name, calls.from(context))
-        event.input = try await calls.offload(input: input, of: trigger.workflow, id: grain.key).text
+            workflowID, size: event.input.utf8.count, isSchedule: event.workflow == Schedule.name, calls.from(context))
+        event.input = try await calls.offload(input: input, of: trigger.workflow, id: workflowID).text
         let position = try await append(event)
         if isChosen, earlier != .ownerUnreachable {
             try await verifyStartWasApplied(event, at: position, caller: context.caller)

@@ -74,26 +74,6 @@ struct WorkflowAdmission: Sendable {
         return name
     }
 
-    /// Prevents a user from choosing an id such as `order-7.3`, which the workflow `order-7` needs for a child.
-    ///
-    /// - Throws: ``OrchestraError`` with `conflict` if the id is reserved for another workflow's child.
-    func checkChosenID(_ id: String, _ calls: WorkflowCalls, by caller: Caller) async throws(OrchestraError) {
-        guard caller.isDirect else { return }
-        var parent = id[...]
-        // Deeper nesting than this is too rare to be worth a query for each level.
-        for _ in 0..<8 {
-            guard let dot = parent.lastIndex(of: "."), Int(parent[parent.index(after: dot)...]) != nil else { return }
-            parent = parent[..<dot]
-            // A parent whose silo does not answer counts as absent, because triggers are accepted while silos are down.
-            guard (try? await calls.status(of: String(parent), timeout: limits.keyCheckTimeout)) != nil else {
-                continue
-            }
-            throw OrchestraError(
-                .conflict, "The id \"\(id)\" is reserved for a child of the workflow \"\(parent)\".",
-                nextStep: "Choose an id that does not end in a dot and a number.")
-        }
-    }
-
     /// Rejects a conversation with too many messages before they are decoded, also inside a schedule.
     private static func checkHistory(of name: String, _ input: Payload) throws(OrchestraError) {
         // The workflow's own check rejects an input that is not valid JSON.

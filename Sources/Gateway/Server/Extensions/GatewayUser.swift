@@ -125,10 +125,10 @@ public struct GatewayUser: Sendable {
     public func decide(
         approval id: String, _ decision: Approval, excludingRequester: Bool = false, idempotencyKey: String? = nil
     ) async throws {
-        let (workflow, step) = try ApprovalRequest.parse(id: id)
-        var submit = SubmitApproval(step: step, decision)
+        let step = try ApprovalRequest.parse(id: id)
+        var submit = SubmitApproval(step: step.number, decision)
         submit.excludesRequester = excludingRequester
-        try await change("decide", id: workflow, scopes: [.decide, .runWorkflows]) { key in
+        try await change("decide", id: step.workflow, scopes: [.decide, .runWorkflows]) { key in
             _ = try await calls.cluster.grain(WorkflowGrain.self, key: key).send(
                 submit, timeout: timeout, requestID: idempotencyKey.map { WorkflowIdentity.id(forKey: $0, of: caller) })
         }
@@ -151,7 +151,7 @@ public struct GatewayUser: Sendable {
         try await change("sendMessage", id: id, scopes: [.runWorkflows]) { key in
             let admission = services.admission
             let name = try admission.agent(named: agent).name
-            try await admission.checkChosenID(key, services.calls, by: caller)
+
             try await admission.checkQuota(key, size: 0, calls)
             do throws(OrchestraError) {
                 return try await calls.cluster.conversation(key, with: name)

@@ -86,10 +86,7 @@ struct SocketRequest {
     private func send(_ request: API.Socket.Send) async throws -> API.Socket.ConversationResult {
         let attachments = (request.attachments ?? []).map(Attachment.init(requested:))
         let text = request.text ?? ""
-        let message = request.message ?? Hexadecimal.random(byteCount: 16)
-        guard (1...100).contains(message.utf8.count) else {
-            throw Problem.invalid("\"message\" is not a valid message id.", "Use 1 to 100 bytes.")
-        }
+        let message = try MessageID(request.message ?? Hexadecimal.random(byteCount: 16)).text
         let conversation = try await user.conversation(request.conversationId, with: request.agent)
         var stored: [Attachment] = []
         for attachment in attachments {

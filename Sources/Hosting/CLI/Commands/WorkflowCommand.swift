@@ -79,9 +79,16 @@ struct DecisionOptions: ParsableArguments {
 
     /// Submits a decision with the note and the name from these options, and prints what was recorded.
     func submit(_ decision: Approval, workflow: WorkflowOptions, cluster: SiloOptions) async throws {
-        let (id, number) = try step == nil ? ApprovalRequest.parse(id: workflow.id) : (workflow.id, 0)
-        let grain = try await cluster.client().grain(WorkflowGrain.self, key: id)
-        let request = if let step { try await find(step, in: grain, cluster) } else { number }
+        let grain: GrainReference<WorkflowGrain>
+        let request: Int
+        if let step {
+            grain = try await cluster.client().grain(WorkflowGrain.self, key: workflow.id)
+            request = try await find(step, in: grain, cluster)
+        } else {
+            let id = try ApprovalRequest.parse(id: workflow.id)
+            grain = try await cluster.client().grain(WorkflowGrain.self, key: id.workflow)
+            request = id.number
+        }
         var approval = decision
         approval.note = note
         approval.decidedBy = by

@@ -13,7 +13,9 @@ package struct GrainSearch: Sendable, Equatable, Codable {
             self.key = key
         }
 
-        package static func < (left: Place, right: Place) -> Bool { (left.at, left.key) < (right.at, right.key) }
+        package static func < (left: Place, right: Place) -> Bool {
+            left.at == right.at ? left.key.utf8.lexicographicallyPrecedes(right.key.utf8) : left.at < right.at
+        }
     }
 
     package var type: String
@@ -81,8 +83,9 @@ package struct FoundGrains: Sendable, Equatable, Codable {
 
     /// Merges the results of another silo into these results.
     package mutating func merge(_ other: FoundGrains, _ wanted: GrainSearch) {
-        let known = Set(grains.map(\.place.key))
-        grains += other.grains.filter { !known.contains($0.place.key) }
+        // Keys are compared by byte, because Swift treats the two encodings of "é" as one string.
+        let known = Set(grains.map { Array($0.place.key.utf8) })
+        grains += other.grains.filter { !known.contains(Array($0.place.key.utf8)) }
         grains.sort { wanted.isOrdered($0.place, $1.place) }
         grains.removeLast(max(grains.count - wanted.limit, 0))
         partitions.formUnion(other.partitions)

@@ -179,7 +179,7 @@ public struct PastDecision: Codable, Sendable, Hashable {
             decision.decidedBy = decision.decidedBy?.truncated(toBytes: textLength)
             decisions.append(
                 PastDecision(
-                    id: "\(workflow)/\(request.number)", step: request.name,
+                    id: StepID(workflow: workflow, number: request.number).description, step: request.name,
                     title: content.title.truncated(toBytes: textLength),
                     details: content.details.truncated(toBytes: textLength), decision: decision,
                     decidedAt: Timestamp(millisecondsSinceEpoch: completion.at)))

@@ -170,7 +170,7 @@ struct TaskAttempts {
         guard !workflow.isVacant || workflow.erasure.isDeleted else { return true }
         guard !workflow.isVacant, let number = ids.step(ofTask: query.task) else {
             // A new run may be starting with this id. The step numbers of such a run continue.
-            let number = query.task.split(separator: "/").last.flatMap { Int($0.prefix { $0 != "@" }) }
+            let number = query.task.split(atLast: "/").flatMap { Int($0.tail.prefix { $0 != "@" }) }
             return (workflow.isVacant || !workflow.isRunning) && number ?? -1 >= steps.count
         }
         return number >= steps.count || steps.pending[number: number].map { $0.attempts <= query.attempts } == true

@@ -48,9 +48,6 @@ public struct WorkflowGrain: Grain {
         .avro(WorkflowState.self, load: { WorkflowGrain(state: $0) }, save: { $0.storedState }, listing: { $0.listing })
     }
 
-    /// Returns the default id of the workflow that a step starts.
-    static func child(of workflow: String, step number: Int) -> String { "\(workflow).\(number)" }
-
     /// The events, commands, queries and reminders that the grain handles.
     public static let handlers = Handlers<Self> {
         Publishes(.agentTasks)
@@ -207,7 +204,7 @@ public struct WorkflowGrain: Grain {
     }
 
     private mutating func grainDidReply(_ answer: CommandReply, _ turn: inout Turn) async throws {
-        guard let number = answer.requestID.split(separator: "#").last.flatMap({ Int($0) }),
+        guard let number = answer.requestID.split(atLast: "#").flatMap({ Int($0.tail) }),
             let step = pendingStep(number, ofKind: [.command, .query, .start])
         else { return }
         let result = answer.outcome.map { Payload(text: String(decoding: $0, as: UTF8.self), isJSON: true) }
@@ -253,7 +250,8 @@ public struct WorkflowGrain: Grain {
         turn.audit(
             "decide", by: caller,
             details: [
-                "approval": "\(turn.key)/\(submission.step)", "decision": answer, "by": decision.decidedBy ?? "-",
+                "approval": StepID(workflow: turn.key, number: submission.step).description, "decision": answer,
+                "by": decision.decidedBy ?? "-",
             ])
         // The reply is stored, and its sender already has these texts.
         decision.note = nil

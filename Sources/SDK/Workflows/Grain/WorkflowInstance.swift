@@ -13,8 +13,8 @@ struct WorkflowInstance: Sendable {
     var inputDigest: String
     /// Distinguishes this workflow from earlier ones with the same id.
     var runID: String
-    /// The step that has started this child workflow, as `id/number`.
-    var parent: String?
+    /// The step that has started this child workflow.
+    var parent: StepID?
     var acceptedAt: Timestamp
     /// The time at which the current execution has started, or will start.
     var startedAt: Timestamp
@@ -43,7 +43,7 @@ struct WorkflowInstance: Sendable {
         name = state.workflow
         inputDigest = state.inputDigest
         runID = state.runId
-        parent = state.execution.parent
+        parent = state.execution.parent.flatMap { StepID($0) }
         acceptedAt = state.acceptedAt
         startedAt = state.startedAt
         priority = state.priority
@@ -68,7 +68,7 @@ struct WorkflowInstance: Sendable {
         state.workflow = name
         state.inputDigest = inputDigest
         state.runId = runID
-        state.execution.parent = parent
+        state.execution.parent = parent?.description
         state.acceptedAt = acceptedAt
         state.startedAt = startedAt
         state.priority = priority

@@ -71,7 +71,7 @@ extension WorkflowGrain {
         if event.inputDigest.isEmpty { event.inputDigest = input.digest(of: event.workflow, at: event.startAt) }
         if repeatsDeletedStart(event) { return }
         guard workflow.isVacant else {
-            guard let parent = event.parent else {
+            guard let parent = event.parent.flatMap({ StepID($0) }) else {
                 // A different start under a used id becomes a dead letter, so that it is not lost without a trace.
                 if summary(turn.key).isRepeated(by: event) { return }
                 throw WorkflowGrain.idInUse(turn.key)
@@ -118,6 +118,7 @@ extension WorkflowGrain {
             try known.checkNotCancelledSchedule()
             return turn.key
         }
+        if caller.isDirect { _ = try ChosenWorkflowID(turn.key) }
         if start.isChecked != true {
             let workflows = turn.workflows
             guard let function = workflows.latest(start.workflow) else {
@@ -159,7 +160,7 @@ extension WorkflowGrain {
         workflow.runID = String(turn.now.millisecondsSinceEpoch, radix: 36)
         let owner = try event.caller.map { try Caller(encoded: $0) } ?? turn.identity
         workflow.access = WorkflowAccess(owner: owner, requesters: command?.requesters ?? [])
-        workflow.parent = event.parent
+        workflow.parent = event.parent.flatMap { StepID($0) }
         workflow.priority = event.priority
         workflow.fairnessKey = event.fairnessKey.truncated(toBytes: 200)
         let input = Payload(text: event.input, isJSON: event.inputIsJSON)
@@ -264,22 +265,11 @@ extension WorkflowGrain {
         if let parent = workflow.parent { try report(outcome, to: parent, &turn) }
     }
 
-    /// Sends this workflow's result to the parent workflow.
-    ///
-    /// - Parameter parent: The parent's step, as `id/number`.
-    private func report(_ outcome: StepCompletion.Outcome, to parent: String, _ turn: inout Turn) throws {
-        guard let (id, step) = WorkflowGrain.split(parent: parent) else { return }
-        var end = StepEnded(step: step, outcome: outcome)
+    /// Sends this workflow's result to the step of the parent workflow.
+    private func report(_ outcome: StepCompletion.Outcome, to parent: StepID, _ turn: inout Turn) throws {
+        var end = StepEnded(step: parent.number, outcome: outcome)
         if case .success = outcome, workflow.approvals.carriesApproval { end.carriesApproval = true }
-        try turn.tell(end, to: WorkflowGrain.type, key: id)
-    }
-
-    /// Splits a parent's step, which has the form `id/number`.
-    private static func split(parent: String) -> (id: String, step: Int)? {
-        guard let slash = parent.lastIndex(of: "/"), let step = Int(parent[parent.index(after: slash)...]) else {
-            return nil
-        }
-        return (String(parent[..<slash]), step)
+        try turn.tell(end, to: WorkflowGrain.type, key: parent.workflow)
     }
 
     // MARK: Restarting
@@ -381,7 +371,7 @@ extension WorkflowGrain {
         switch erasure.source {
         // Another workflow may have had the child's id, and a child that was reset no longer belongs to its parent.
         case .workflow(let source):
-            let isChild = workflow.parent?.hasPrefix("\(source)/") == true
+            let isChild = workflow.parent?.belongs(to: source) == true
             if isChild || turn.workflows.latest(workflow.name)?.isDerived == true { try delete(&turn) }
         case .everything: if workflow.isInternal { try delete(&turn) }
         case .user: break
@@ -390,8 +380,8 @@ extension WorkflowGrain {
 
     /// Removes a workflow at the end of its retention.
     func expire(_ turn: inout Turn) throws {
-        if let parent = workflow.parent.flatMap(WorkflowGrain.split(parent:)) {
-            try WorkflowErasure.moveDependents(to: parent.id, turn: &turn)
+        if let parent = workflow.parent {
+            try WorkflowErasure.moveDependents(to: parent.workflow, turn: &turn)
         }
         try turn.releaseBlobs()
         turn.deleteState()

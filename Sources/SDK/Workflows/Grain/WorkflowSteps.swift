@@ -132,10 +132,11 @@ struct WorkflowSteps: Sendable {
     private func cancelChild(_ step: PendingStep, reason: String, of workflow: WorkflowInstance, turn: inout Turn)
         throws
     {
-        var cancel = CancelWorkflow(reason: reason, parent: "\(turn.key)/\(step.number)")
+        let parent = StepID(workflow: turn.key, number: step.number)
+        var cancel = CancelWorkflow(reason: reason, parent: parent)
         // A child that has started is deleted instead, and must not begin to compensate.
         if workflow.erasure.isDeleted { cancel.onlyPreventsStart = true }
-        try turn.tell(cancel, to: WorkflowGrain.type, key: WorkflowGrain.child(of: turn.key, step: Int(step.number)))
+        try turn.tell(cancel, to: WorkflowGrain.type, key: parent.childID)
     }
 
     // MARK: Deadlines and retries

@@ -83,7 +83,8 @@ struct WorkflowNotifier {
         else { return }
         let groups = (0...Int(step.escalations)).map(request.approvers(after:))
         var notice = API.ApprovalRequestedNotice(
-            workflowId: turn.key, workflow: workflow.name, approvalId: "\(turn.key)/\(step.number)", step: request.name,
+            workflowId: turn.key, workflow: workflow.name,
+            approvalId: StepID(workflow: turn.key, number: step.number).description, step: request.name,
             approvers: request.approvers(after: Int(step.escalations)).truncated(toBytes: 1_000), kind: .approval,
             details: content.details.truncated(toBytes: WorkflowNotifier.maximumDetailsSize),
             isTruncated: content.details.utf8.count > WorkflowNotifier.maximumDetailsSize
