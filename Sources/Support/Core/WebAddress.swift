@@ -20,11 +20,10 @@ package struct WebAddress: Sendable, Hashable {
         return String(authority.prefix { $0 != ":" })
     }
 
-    /// Whether an attacker cannot register the host in public DNS, because it is an IP address or a local or container
-    /// network name.
-    package var isUnregistrable: Bool {
-        if host.contains(":") || !host.isEmpty && !host.contains(".") { return true }
-        if [".localhost", ".svc", ".svc.cluster.local", ".internal"].contains(where: host.hasSuffix) { return true }
+    /// Whether the host is an IP address or `localhost`, which an attacker cannot make resolve to another address. Short
+    /// and private names do not count, because other machines of a local network can answer for them.
+    private var isLiteral: Bool {
+        if host.contains(":") || host == "localhost" || host.hasSuffix(".localhost") { return true }
         let parts = host.split(separator: ".", omittingEmptySubsequences: false)
         return parts.count == 4 && parts.allSatisfy { UInt8($0) != nil }
     }
@@ -40,10 +39,10 @@ package struct WebAddress: Sendable, Hashable {
     /// Returns the reason to reject a request to this address, or `nil` if the request is allowed.
     ///
     /// - Parameters:
-    ///   - names: The allowed host names in addition to those that cannot be registered, or `nil` to allow all names.
+    ///   - names: The allowed host names in addition to IP addresses and `localhost`, or `nil` to allow all names.
     ///   - origin: The value of the `Origin` header, or `nil` if it is missing or explicitly allowed.
     package func objection(names: Set<String>?, origin: String?) -> Objection? {
-        if let names, !names.contains(host), !isUnregistrable { return .name }
+        if let names, !names.contains(host), !isLiteral { return .name }
         return origin.map { WebAddress(origin: $0) != self } == true ? .page : nil
     }
 }
