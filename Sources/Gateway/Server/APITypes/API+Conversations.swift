@@ -8,6 +8,8 @@ import OrchestraWorkflows
 extension API {
     /// A message to an agent. It needs text, an attachment or both.
     struct MessageRequest: APIRequest {
+        static let replacesUnpairedSurrogates = true
+
         var agent: String
         var text: String
         /// The ids of blobs, or descriptions of files.

@@ -92,6 +92,7 @@ extension API {
             }
         }
 
+        static let replacesUnpairedSurrogates = true
         static let ignoresUnknownFields = true
 
         /// The agent's name.
@@ -225,6 +226,7 @@ extension API {
             var id: String?
         }
 
+        static let replacesUnpairedSurrogates = true
         static let ignoresUnknownFields = true
 
         /// The agent's name.

@@ -194,7 +194,7 @@ struct RequestBodies: Sendable {
     ///
     /// - Throws: ``Problem`` 400 with the position of the error, if it has one.
     static func decode<Body: APIRequest>(_: Body.Type, from text: some Collection<UInt8>) throws(Problem) -> Body {
-        let json = try parse(text)
+        let json = try parse(text, replacesUnpairedSurrogates: Body.replacesUnpairedSurrogates)
         do {
             return try Body(body: json)
         } catch {
@@ -204,10 +204,15 @@ struct RequestBodies: Sendable {
         }
     }
 
-    private static func parse(_ text: some Collection<UInt8>) throws(Problem) -> JSONValue? {
+    private static func parse(_ text: some Collection<UInt8>, replacesUnpairedSurrogates: Bool) throws(Problem)
+        -> JSONValue?
+    {
         guard !text.isEmpty else { return .none }
         do {
-            return .some(try JSONValue(parsing: text))
+            var parser = JSONParser(Array(text), replacesUnpairedSurrogates: replacesUnpairedSurrogates)
+            let value = try parser.value()
+            try parser.end()
+            return .some(value)
         } catch {
             var problem = Problem.invalid(error.description, "Send JSON in UTF-8.")
             problem.place = error.place

@@ -39,6 +39,10 @@ package protocol APIRequest: APIValue {
     /// Whether fields that the type does not have are ignored. By default they are an error.
     static var ignoresUnknownFields: Bool { get }
 
+    /// Whether half of a surrogate pair becomes U+FFFD. By default it is an error. JavaScript clients produce one when
+    /// they cut a text, and a chat would stay broken, because it is sent again with every message.
+    static var replacesUnpairedSurrogates: Bool { get }
+
     /// Decodes a body. By default, a missing body counts as an empty object.
     init(body: JSONValue?) throws(FieldError)
 }
@@ -47,6 +51,7 @@ extension APIRequest {
     package static var constraints: [FieldConstraint] { [] }
     package static var relations: [FieldRelation] { [] }
     package static var ignoresUnknownFields: Bool { false }
+    package static var replacesUnpairedSurrogates: Bool { false }
 
     package init(body: JSONValue?) throws(FieldError) { self = try (body ?? [:]).decoded(as: Self.self) }
 }

@@ -34,13 +34,18 @@ package struct JSONParser {
     package static let maximumDepth = 256
 
     private let bytes: [UInt8]
+    private let replacesUnpairedSurrogates: Bool
     private var position = 0
     private var depth = 0
     /// The offset of the most recent member name, for error messages.
     private var memberStart = 0
 
-    package init(_ bytes: [UInt8]) {
+    /// Creates a parser.
+    ///
+    /// - Parameter replacesUnpairedSurrogates: Whether half of a surrogate pair becomes U+FFFD instead of an error.
+    package init(_ bytes: [UInt8], replacesUnpairedSurrogates: Bool = false) {
         self.bytes = bytes
+        self.replacesUnpairedSurrogates = replacesUnpairedSurrogates
         // RFC 8259 lets parsers ignore a byte order mark.
         if bytes.starts(with: [0xEF, 0xBB, 0xBF]) { position = 3 }
     }
@@ -219,7 +224,7 @@ package struct JSONParser {
         case UInt8(ascii: "r"): text.append(0x0D)
         case UInt8(ascii: "t"): text.append(0x09)
         case UInt8(ascii: "u"):
-            guard let scalar = try unicodeScalar() else {
+            guard let scalar = try unicodeScalar() ?? (replacesUnpairedSurrogates ? "\u{FFFD}" : nil) else {
                 position = start
                 throw fail("a \\u escape of half a surrogate pair")
             }
@@ -237,7 +242,11 @@ package struct JSONParser {
         guard (0xD800..<0xDC00).contains(first), bytes[position...].starts(with: [0x5C, 0x75]) else { return nil }
         position += 2
         let second = try hexadecimalUnit()
-        guard (0xDC00..<0xE000).contains(second) else { return nil }
+        guard (0xDC00..<0xE000).contains(second) else {
+            // The second escape is a character of its own.
+            position -= 6
+            return nil
+        }
         return Unicode.Scalar(0x10000 + ((first - 0xD800) << 10) + (second - 0xDC00))
     }
 
