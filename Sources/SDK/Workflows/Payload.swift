@@ -64,28 +64,33 @@ package struct Payload: Codable, Sendable, Hashable {
     /// Members are sorted by their escaped names. `JSONEncoder` sorts by the unescaped names, which gives another order
     /// if a name contains a quote or a control character.
     private static func sortedJSON(_ value: JSONValue) throws -> Bytes {
-        if let elements = value.arrayValue {
-            let texts = try elements.map(sortedJSON)
-            return enclose(texts, opening: "[", closing: "]")
-        }
-        guard let object = value.objectValue else { return try MessageCoding.encode(value) }
-        var members: [(escapedName: Bytes, text: Bytes)] = []
-        for (name, member) in object {
-            let quotedName = try MessageCoding.encode(name)
-            var text = quotedName
-            text.append(UInt8(ascii: ":"))
-            text += try sortedJSON(member)
-            members.append((escapedName: quotedName.dropFirst().dropLast(), text: text))
-        }
-        members.sort { $0.escapedName.lexicographicallyPrecedes($1.escapedName) }
-        return enclose(members.map(\.text), opening: "{", closing: "}")
+        var text: [UInt8] = []
+        try writeSorted(value, to: &text)
+        return text[...]
     }
 
-    private static func enclose(_ texts: [Bytes], opening: Unicode.Scalar, closing: Unicode.Scalar) -> Bytes {
-        var bytes: Bytes = [UInt8(ascii: opening)]
-        bytes.append(contentsOf: texts.joined(separator: [UInt8(ascii: ",")]))
-        bytes.append(UInt8(ascii: closing))
-        return bytes
+    private static func writeSorted(_ value: JSONValue, to text: inout [UInt8]) throws {
+        if let elements = value.arrayValue {
+            text.append(UInt8(ascii: "["))
+            for (index, element) in elements.enumerated() {
+                if index > 0 { text.append(UInt8(ascii: ",")) }
+                try writeSorted(element, to: &text)
+            }
+            text.append(UInt8(ascii: "]"))
+        } else if let object = value.objectValue {
+            let members = try object.map { (quotedName: try MessageCoding.encode($0.key), value: $0.value) }
+                .sorted { $0.quotedName.dropLast().lexicographicallyPrecedes($1.quotedName.dropLast()) }
+            text.append(UInt8(ascii: "{"))
+            for (index, member) in members.enumerated() {
+                if index > 0 { text.append(UInt8(ascii: ",")) }
+                text += member.quotedName
+                text.append(UInt8(ascii: ":"))
+                try writeSorted(member.value, to: &text)
+            }
+            text.append(UInt8(ascii: "}"))
+        } else {
+            text += try MessageCoding.encode(value)
+        }
     }
 
     /// Decodes a workflow from its input, which is a JSON object with the workflow's properties.

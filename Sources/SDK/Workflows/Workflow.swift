@@ -192,20 +192,15 @@ extension WorkflowFunction {
                 .tooLarge, "The input of a schedule must fit into a record.",
                 nextStep: "Upload the data as a blob, and pass its id.")
         }
+        let parsed = isStored ? nil : try parse(input)
         if let schedule = try decode(input) as? Schedule {
             guard let scheduled = find(schedule.workflow) else {
                 throw OrchestraError(.invalidArgument, "No workflow is named \"\(schedule.workflow.prefix(100))\".")
             }
             try scheduled.check(Payload(schedule.input ?? [:]), isStored: isStored, among: find)
         }
-        // The decoder ignores unknown members, which would hide a caller's mistake. An object can also arrive inside a
-        // string.
-        guard !isStored else { return }
-        let parsed = try? JSONValue(parsing: Bytes(input.text.utf8))
-        if let soleString, !input.isJSON, !input.text.hasPrefix("{") || parsed?[soleString] == nil { return }
-        guard let parsed else {
-            throw OrchestraError(.invalidArgument, "The input is not valid JSON, or it repeats a member's name.")
-        }
+        // The decoder ignores unknown members, which would hide a caller's mistake.
+        guard let parsed else { return }
         // A schema allows any member if the type's decoder rejects sample values, as that of a schedule does.
         var closed = schema
         if hasInternalProperties { closed.set("additionalProperties", false) }
@@ -214,5 +209,17 @@ extension WorkflowFunction {
             .invalidArgument, "The input property \"\(name)\" is unknown.",
             nextStep: "The valid properties are: "
                 + "\((schema["properties"]?.objectValue ?? [:]).keys.sorted().joined(separator: ", ")).")
+    }
+
+    /// Returns the JSON of an input, or `nil` if the input is the text of the workflow's only property. An object can
+    /// also arrive inside a string.
+    private func parse(_ input: Payload) throws(OrchestraError) -> JSONValue? {
+        // The error below explains the failure.
+        let parsed = try? JSONValue(parsing: Bytes(input.text.utf8))
+        if let soleString, !input.isJSON, !input.text.hasPrefix("{") || parsed?[soleString] == nil { return nil }
+        guard let parsed else {
+            throw OrchestraError(.invalidArgument, "The input is not valid JSON, or it repeats a member's name.")
+        }
+        return parsed
     }
 }

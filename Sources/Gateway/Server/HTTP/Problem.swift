@@ -6,6 +6,9 @@ import OrchestraCore
 /// An error response in the `application/problem+json` format (RFC 9457). It adds the stable `code` of
 /// ``OrchestraError`` and a `nextStep` with advice for the caller.
 struct Problem: Error, Sendable {
+    /// The maximum size of the detail in a response, in bytes. A detail can quote the caller's input.
+    private static let maximumDetailSize = 16 << 10
+
     var status: HTTPResponse.Status
     /// The stable error code. It is also the last part of `type`.
     var code: String
@@ -48,7 +51,8 @@ struct Problem: Error, Sendable {
     func document(path: String) -> API.Problem {
         API.Problem(
             type: "urn:orchestra:problem:\(code)", title: status.reasonPhrase, status: status.code, code: code,
-            detail: isInternal ? Secrets.shared.redacting(detail) : detail, instance: path, nextStep: nextStep,
+            detail: (isInternal ? Secrets.shared.redacting(detail) : detail).truncated(
+                toBytes: Problem.maximumDetailSize), instance: path, nextStep: nextStep,
             line: place?.line, column: place?.column, byte: place?.byte, workflowId: workflowID,
             workflows: availableWorkflows, missing: unavailableReasons, error: isForOpenAIClient ? asOpenAIError : nil)
     }

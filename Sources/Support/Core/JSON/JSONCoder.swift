@@ -16,7 +16,12 @@ enum JSONCoder {
         encoder.dateEncodingStrategy = dateEncoding
         return encoder
     }()
-    static let decoder: JSONDecoder = {
+    /// The size in bytes from which a text gets a ``SourceDocument``. Smaller texts share one decoder.
+    private static let largeTextSize = 2 << 10
+
+    static let decoder = makeDecoder()
+
+    private static func makeDecoder() -> JSONDecoder {
         let decoder = JSONDecoder()
         decoder.dateDecodingStrategy = .custom { decoder in
             let value = try decoder.singleValueContainer()
@@ -32,7 +37,7 @@ enum JSONCoder {
             return try Date(rfc3339: value.decode(String.self)) ?? Date(value.decode(Timestamp.self))
         }
         return decoder
-    }()
+    }
 
     /// Encodes a value with sorted keys, so that the same value always produces the same bytes.
     ///
@@ -43,7 +48,10 @@ enum JSONCoder {
 
     /// Decodes a value. Throws the same errors as `JSONDecoder`.
     static func decode<Value: Decodable>(_ type: Value.Type, from text: Bytes) throws -> Value {
-        try decoder.decode(type, from: Data(text))
+        guard text.count >= largeTextSize else { return try decoder.decode(type, from: Data(text)) }
+        let decoder = makeDecoder()
+        decoder.userInfo[SourceDocument.key] = SourceDocument(text)
+        return try decoder.decode(type, from: Data(text))
     }
 }
 

@@ -6,6 +6,9 @@
 
 /// A readable explanation of why a JSON text cannot be decoded as a type.
 struct JSONMismatch: Error, CustomStringConvertible {
+    /// The size in bytes up to which a text is decoded a second time, which is slow.
+    private static let maximumRedecodedSize = 16 << 10
+
     let description: String
 
     /// Explains the error that a decoder threw while it decoded `text` as `type`.
@@ -23,7 +26,9 @@ struct JSONMismatch: Error, CustomStringConvertible {
     private static func exact<Value: Decodable>(_ error: any Error, decoding type: Value.Type, from text: Bytes)
         -> any Error
     {
-        guard case DecodingError.dataCorrupted(let context) = error, context.codingPath.isEmpty else { return error }
+        guard case DecodingError.dataCorrupted(let context) = error, context.codingPath.isEmpty,
+            text.count <= maximumRedecodedSize
+        else { return error }
         do {
             _ = try JSONCoder.decoder.withDecoder(of: Data(text)) { decoder in
                 try LayeredDecoder(upper: decoder, lower: nil, notes: PropertyNotes(KnownProperties()), place: [])
