@@ -145,3 +145,7 @@ extension ToolLoop {
                 maxTokens: limits.maxTokens))
     }
 }
+
+extension Conversation: DelegatingWorkflow {
+    package var target: WorkflowTarget { .agent(agent) }
+}

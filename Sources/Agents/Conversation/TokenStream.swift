@@ -6,14 +6,20 @@ import Synchronization
 /// Buffers a model's response for subscribers while the model generates it and its tools run.
 ///
 /// The buffer exists only in memory, and a model request never waits for it.
-struct TokenStream: InMemoryGrain, Codable {
+struct TokenStream: InMemoryGrain, BuiltInGrain, Codable {
     static let type: GrainType = "conversation-speech"
+    static let access = AccessPolicy<Self>([
+        .command(Subscribe.self, requiring: .anyWorkflowAccess),
+        .query(Read.self, if: { try $0.authorizeRead($1) }),
+    ])
     /// The time after which a subscription expires unless the client renews it.
     static let subscriptionTimeout = Duration.seconds(60)
 
     /// The time at which the latest subscription expires.
     var subscribedUntil = Timestamp(millisecondsSinceEpoch: 0)
     var chunk: Chunk?
+    /// The requester ids of the users for whom the buffered response is generated.
+    var readers: Set<String> = []
 
     /// The streamed text of one model response, or a part of that text.
     struct Chunk: Codable, Sendable {
@@ -68,7 +74,7 @@ struct TokenStream: InMemoryGrain, Codable {
             return true
         }
         Command(HasSubscribers.self) { stream, _, turn in stream.subscribedUntil > turn.now }
-        Command(Append.self) { stream, command, _ in
+        Command(Append.self) { stream, command, turn in
             // Order responses by run and transcript index first, because attempt ids depend on the workers' clocks.
             let new = command.chunk
             if let other = stream.chunk,
@@ -77,6 +83,7 @@ struct TokenStream: InMemoryGrain, Codable {
                 return nil
             }
             if stream.chunk?.attempt != new.attempt {
+                stream.readers = turn.caller.requesters
                 stream.chunk = Chunk(entryIndex: new.entryIndex, attempt: new.attempt, text: "", run: new.run)
             }
             if new.calls != nil {
@@ -95,6 +102,12 @@ struct TokenStream: InMemoryGrain, Codable {
         Query(Read.self) { stream, query, _ in
             stream.chunk?.attempt == query.attempt ? stream.chunk?.suffix(from: query.start) : stream.chunk
         }
+    }
+
+    /// Lets a user read a response that is generated for them, or every response if they may read all workflows.
+    private func authorizeRead(_ request: AccessRequest) throws(OrchestraError) {
+        if chunk == nil || request.caller.requesterID.map(readers.contains) == true { return }
+        try request.require(anyOf: .tenantReaders)
     }
 }
 

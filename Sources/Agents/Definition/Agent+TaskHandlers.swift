@@ -110,3 +110,10 @@ extension Conversation {
         retry = step.retry
     }
 }
+
+extension PublicAgents {
+    /// Creates the list of the given agents and their public tools.
+    package init(agents: [Agent]) {
+        self.init(agents.map { agent in (agent.name, Set(agent.publicTools.map(\.name))) })
+    }
+}

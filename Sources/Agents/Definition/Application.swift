@@ -14,8 +14,10 @@ public import OrchestraWorkflows
 /// conversations and memory, which are values of this type too.
 public struct Application: Sendable {
     package var grains: [any Grain.Type]
-    /// The grain types that callers of a gateway must not reach.
-    package var internalGrains: [any Grain.Type] = []
+    /// The grain types of built-in features.
+    package var builtInGrains: [any BuiltInGrain.Type] = []
+    /// The grain types of gateway extensions, which the endpoints for grains do not reach.
+    package var extensionGrains: [any Grain.Type] = []
     package var workflows: [any Workflow.Type]
     package var agents: [Agent]
     /// The agents that only workflows and other agents may run.
@@ -55,17 +57,18 @@ public struct Application: Sendable {
         for feature in features { include(feature) }
     }
 
-    /// Creates a built-in feature, whose grains callers of a gateway cannot reach.
+    /// Creates a built-in feature.
     package init(
-        internalGrains: [any Grain.Type], workflows: [any Workflow.Type] = [], activities: [any AnyActivity] = []
+        builtInGrains: [any BuiltInGrain.Type], workflows: [any Workflow.Type] = [], activities: [any AnyActivity] = []
     ) {
         self.init(workflows: workflows, activities: activities)
-        self.internalGrains = internalGrains
+        self.builtInGrains = builtInGrains
     }
 
     private mutating func include(_ feature: Application) {
         grains += feature.grains
-        internalGrains += feature.internalGrains
+        builtInGrains += feature.builtInGrains
+        extensionGrains += feature.extensionGrains
         workflows += feature.workflows
         agents += feature.agents
         helperAgents += feature.helperAgents
@@ -116,7 +119,7 @@ package protocol ApplicationComponent: Sendable {}
 extension Application {
     /// The built-in feature that every agent needs.
     package static let conversations = Application(
-        internalGrains: [EffectRecord.self, TokenStream.self, Quota.self, PausedTools.self, TaskStatistics.self],
+        builtInGrains: [EffectRecord.self, TokenStream.self, Quota.self, PausedTools.self, TaskStatistics.self],
         workflows: [Conversation.self, SubagentCall.self, ToolUse.self])
 }
 

@@ -13,8 +13,14 @@ public struct ToolPause: Codable, Sendable, Hashable {
 }
 
 /// The one grain that lists the paused tools. A worker queries it before each tool call.
-struct PausedTools: Grain, Codable, BuiltInGrain {
+struct PausedTools: BuiltInGrain, Codable {
     static let type: GrainType = "paused-tools"
+    static let access = AccessPolicy<Self>(
+        [
+            .command(Pause.self, requiring: [.operateCluster]),
+            .command(Resume.self, requiring: [.operateCluster]),
+            .query(List.self, requiring: [.read, .manage, .decide]),
+        ], isShared: true)
     /// An operator must be able to stop a tool even if a silo is full.
     static let options = GrainOptions(essentialCommands: [Pause.name, Resume.name])
     static let key = "cluster"
@@ -92,7 +98,8 @@ extension OrchestraClient {
     }
 
     private func pausedToolsForOperator() throws(OrchestraError) -> GrainReference<PausedTools> {
-        guard !caller.isRestricted, tenant ?? Tenant.none == Tenant.none else {
+        // The silo checks the scopes of a user, but it trusts the code that runs for one.
+        guard caller.authority != .application, tenant ?? Tenant.none == Tenant.none else {
             throw OrchestraError(
                 .forbidden, "Pausing a tool affects all tenants, so a user or a tenant cannot do it.",
                 nextStep: "Use the command line, or the HTTP API with the scope cluster:operate.")

@@ -4,8 +4,9 @@ import OrchestraModels
 import OrchestraWorkflows
 
 /// A cluster-wide limit on spending or requests, with an optional sliding time window.
-package struct Quota: Grain, Codable {
+package struct Quota: BuiltInGrain, Codable {
     package static let type: GrainType = "agent-quota"
+    package static let access = AccessPolicy<Self>.closed
     /// The number of buckets per window. Usage expires one bucket at a time.
     private static let bucketCount: Int64 = 60
 

@@ -51,8 +51,9 @@ package struct MinuteStatistics: Codable, Sendable {
 ///
 /// Each worker sends its whole hour again and again, so a report is idempotent, and the grain recovers from a failover
 /// without storing anything.
-struct TaskStatistics: InMemoryGrain {
+struct TaskStatistics: InMemoryGrain, BuiltInGrain {
     static let type: GrainType = "task-statistics"
+    static let access = AccessPolicy<Self>([.query(Read.self, requiring: [.readCluster])])
     static let key = "cluster"
 
     /// The statistics by worker process, and by minute since 1970.

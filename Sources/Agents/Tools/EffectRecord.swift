@@ -7,8 +7,9 @@ import OrchestraWorkflows
 ///
 /// A run reserves the record, renews the reservation while the tool runs, and then settles it with the outcome. The
 /// record's key is a digest, so a record whose arguments and result were erased contains no user data.
-package struct EffectRecord: ErasableGrain, Codable, BuiltInGrain {
+package struct EffectRecord: ErasableGrain, Codable {
     package static let type: GrainType = "effect"
+    package static let access = AccessPolicy<Self>.closed
     package static let options = GrainOptions(essentialCommands: [Settle.name, EraseData.name])
 
     /// The run that has the reservation. A live run renews its reservation periodically.

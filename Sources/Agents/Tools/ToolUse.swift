@@ -5,7 +5,7 @@ package import OrchestraWorkflows
 /// The built-in workflow that runs one call of a public tool. Its policy applies as it does in a conversation.
 ///
 /// The workflow completes only if the call has succeeded. Otherwise its error code states the outcome.
-package struct ToolUse: Workflow {
+package struct ToolUse: DelegatingWorkflow {
     package static let name = "tool"
 
     /// The name of the agent that has the tool.
@@ -19,6 +19,8 @@ package struct ToolUse: Workflow {
         self.agent = agent
         self.arguments = arguments
     }
+
+    package var target: WorkflowTarget { .tool(tool, agent: agent) }
 
     package func run(_ context: WorkflowContext) async throws -> String {
         let conversation = Conversation(with: agent)

@@ -6,8 +6,9 @@ package import OrchestraGrains
 /// Kafka redelivers all records after the committed offset, and cannot tell which of them were started. A worker
 /// therefore registers each task here before it runs it. The grain is in memory, so registering costs one call and no
 /// commit. See ``TaskLeases`` for what happens if its state is lost.
-package struct TaskStarts: InMemoryGrain {
+package struct TaskStarts: InMemoryGrain, BuiltInGrain {
     package static let type: GrainType = "task-starts"
+    package static let access = AccessPolicy<Self>.closed
 
     /// The number of offsets per grain. It bounds the state, so entries never have to be deleted.
     static let blockSize: Int64 = 256

@@ -153,8 +153,9 @@ struct TopicRelay: Sendable {
 }
 
 /// Counts how often a worker has entered a piece of application code without leaving it.
-package struct CrashCounter: InMemoryGrain {
+package struct CrashCounter: InMemoryGrain, BuiltInGrain {
     package static let type: GrainType = "crash-counter"
+    package static let access = AccessPolicy<Self>.closed
 
     /// The reply is the number of earlier entries since the last ``Leave``.
     struct Enter: GrainCommand {

@@ -36,8 +36,8 @@ package struct AssembledApplication: Sendable {
     package init(_ application: Application) throws(OrchestraError) {
         let whole = Application(including: [AssembledApplication.builtIn, application])
         definition = application
-        grains = whole.internalGrains + whole.grains
-        internalGrains = whole.internalGrains
+        internalGrains = whole.builtInGrains.map { $0 as any Grain.Type } + whole.extensionGrains
+        grains = internalGrains + whole.grains
         helperAgents = AssembledApplication.helpers(of: whole.agents, startingWith: whole.helperAgents)
         let replacesSummarizer = (whole.agents + helperAgents).contains { $0.name == Agent.summarizer.name }
         agents = replacesSummarizer ? whole.agents : [.summarizer] + whole.agents

@@ -16,10 +16,10 @@ import Synchronization
 ///
 /// Start it with `OrchestraClient.evaluate(_:id:tenant:)`. While it runs, its query value `progress` is a ``Progress``.
 /// It is deleted when one of its conversations is deleted.
-public struct Evaluation: Workflow, DerivedWorkflow {
+public struct Evaluation: Workflow, DerivedWorkflow, AdministrativeWorkflow {
     /// The workflow's name, which is `evaluation`.
     public static let name = "evaluation"
-    /// Callers start it only through the method that checks their permissions.
+    /// Administrators start it through `OrchestraClient.evaluate(_:id:tenant:)`.
     public static let isPublic = false
     /// The maximum number of conversations, and of cases, in one evaluation.
     public static let maximumCases = 5_000

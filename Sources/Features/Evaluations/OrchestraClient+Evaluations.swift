@@ -21,11 +21,10 @@ extension OrchestraClient {
     public func evaluate(
         _ evaluation: Evaluation, id: String? = nil, tenant: String? = nil
     ) async throws(OrchestraError) -> WorkflowHandle<Evaluation> {
-        try require(.manage, to: "run an evaluation")
+
         let cluster = try restricted(to: tenant)
         try evaluation.validate()
-        return try await cluster.acting(as: caller.inherited, in: cluster.tenant)
-            .start(evaluation, id: id ?? "evaluation-" + Hexadecimal.random(byteCount: 6))
+        return try await cluster.start(evaluation, id: id ?? "evaluation-" + Hexadecimal.random(byteCount: 6))
     }
 
     /// Returns the turns of a conversation as cases, which you can save as a dataset.
@@ -34,7 +33,7 @@ extension OrchestraClient {
     /// - Throws: `OrchestraError` with `notFound` if it does not exist, or with `forbidden` for a user without
     ///   `workflows:manage`.
     public func evaluationCases(of id: String) async throws(OrchestraError) -> [EvaluationCase] {
-        try require(.manage, to: "export a conversation")
+        _ = try await grain(WorkflowGrain.self, key: id).query(GetStatus(requiring: .manage))
         let transcript = try await recordedTranscript(of: id)
         return transcript.answeredTurns.compactMap { transcript.evaluationCase($0.number, of: id) }
     }

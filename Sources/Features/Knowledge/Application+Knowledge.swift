@@ -8,7 +8,7 @@ import ServiceContextModule
 extension Application {
     /// The built-in feature that provides memory and knowledge.
     package static let knowledge = Application(
-        internalGrains: [MemoryBank.self, KnowledgeCatalog.self, DocumentBucket.self, BucketDirectory.self],
+        builtInGrains: [MemoryBank.self, KnowledgeCatalog.self, DocumentBucket.self, BucketDirectory.self],
         workflows: [KnowledgeUpdate.self, KnowledgeSearch.self],
         activities: [KnowledgeIndexer.activity, KnowledgeSearch.activity])
 

@@ -10,7 +10,7 @@ public import OrchestraWorkflows
 public struct BatchOperation: Workflow {
     /// The workflow's name, which is `batch-operation`.
     public static let name = "batch-operation"
-    /// Callers start it only through the methods that check their permissions.
+    /// Administrators start it through the methods of `OrchestraClient`.
     public static let isPublic = false
 
     static let idPrefix = "batch-"
@@ -142,7 +142,7 @@ public struct BatchOperation: Workflow {
     }
 }
 
-extension BatchOperation: CleanupWorkflow {
+extension BatchOperation: CleanupWorkflow, AdministrativeWorkflow {
     package var freesStorage: Bool {
         switch subject {
         case .workflows(_, .reset), .workflows(_, .signal): false

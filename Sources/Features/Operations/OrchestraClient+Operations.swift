@@ -12,12 +12,11 @@ extension OrchestraClient {
     ///   - tenant: The tenant's name. The default is the client's tenant, or the workflows that belong to no tenant.
     /// - Returns: The number of matching workflows.
     /// - Throws: `OrchestraError` with `invalidArgument` for an invalid filter or tenant name, with `forbidden` for
-    ///   another tenant or for a user without `workflows:read`, or with `unavailable` while a partition is moving.
+    ///   another tenant, or with `unavailable` while a partition is moving.
     public func countWorkflows(matching filter: WorkflowFilter, tenant: String? = nil) async throws(OrchestraError)
         -> Int
     {
-        try require(.read, to: "count workflows")
-        return try await Sweep.workflows(filter: filter, action: .delete).count(restricted(to: tenant))
+        try await Sweep.workflows(filter: filter, action: .delete).count(restricted(to: tenant))
     }
 
     /// Starts a durable operation on all workflows of one tenant that match a filter.
@@ -71,11 +70,11 @@ extension OrchestraClient {
     package func start(
         _ subject: BatchOperation.Subject, tenant: String?
     ) async throws(OrchestraError) -> WorkflowHandle<BatchOperation> {
-        try require(.manage, to: "run a batch operation or delete data")
+
         let cluster = try restricted(to: tenant)
         try subject.validate()
-        return try await cluster.acting(as: caller.inherited, in: cluster.tenant)
-            .start(BatchOperation(subject), id: BatchOperation.idPrefix + Hexadecimal.random(byteCount: 6))
+        return try await cluster.start(
+            BatchOperation(subject), id: BatchOperation.idPrefix + Hexadecimal.random(byteCount: 6))
     }
 }
 

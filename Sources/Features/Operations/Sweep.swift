@@ -105,7 +105,7 @@ package enum Sweep: Codable, Sendable {
             try await cluster.erase(source, in: GrainID(type: GrainType(type), key: key))
         case .workflows(_, let action):
             // The workflow must apply the rules for users, such as that a non-public workflow cannot be reset.
-            let user = cluster.acting(as: cluster.caller.changing { $0.isDirect = true }, in: cluster.tenant)
+            let user = cluster.acting(as: cluster.caller.asUser, in: cluster.tenant)
             let workflow = try user.grain(WorkflowGrain.self, key: key)
             switch action {
             case .cancel(let reason): _ = try await workflow.send(CancelWorkflow(reason: reason), timeout: timeout)

@@ -3,8 +3,9 @@ package import OrchestraGrains
 import OrchestraWorkflows
 
 /// The grain that records which user an account of an external system, such as `discord:42`, is linked to.
-package struct LinkedIdentity: Grain, Codable {
+package struct LinkedIdentity: BuiltInGrain, Codable {
     package static let type: GrainType = "linked-identity"
+    package static let access = AccessPolicy<Self>.closed
     private static let maximumRequesters = 1_000
 
     /// A user's permission for an external account to act as that user.
@@ -66,8 +67,9 @@ package struct LinkedIdentity: Grain, Codable {
 }
 
 /// The grain of one link code. Its key is a digest of the code.
-struct LinkCode: Grain, Codable {
+struct LinkCode: BuiltInGrain, Codable {
     static let type: GrainType = "link-code"
+    static let access = AccessPolicy<Self>.closed
     static let lifetime = Duration.minutes(10)
 
     private var link: LinkedIdentity.Link?
@@ -120,16 +122,18 @@ extension UserSession {
         let code = Hexadecimal.random(byteCount: 12)
         let link = LinkedIdentity.Link(
             caller: caller.encoded, scopes: scopes, grant: Grant(caller, now: .now), session: grain.id.key)
-        return (
-            code, try await cluster.grain(LinkCode.self, key: shortDigest(of: code)).send(LinkCode.Issue(link: link))
-        )
+        let record = try cluster.asApplication.grain(LinkCode.self, key: shortDigest(of: code))
+        return (code, try await record.send(LinkCode.Issue(link: link)))
     }
 
     /// Removes the link of an external account. It does nothing if the account is linked to another user.
     package func unlink(_ identity: String) async throws(OrchestraError) {
-        _ = try await cluster.grain(LinkedIdentity.self, key: shortDigest(of: identity))
-            .send(LinkedIdentity.Detach(session: grain.id.key))
-        _ = try await grain.send(SessionGrain.SetIdentity(identity: identity, isLinked: false))
+        // Accounts belong to no tenant. Both commands name only the user's own session.
+        let application = cluster.asApplication
+        _ = try await application.grain(LinkedIdentity.self, key: shortDigest(of: identity)).send(
+            LinkedIdentity.Detach(session: grain.id.key))
+        _ = try await application.grain(SessionGrain.self, key: grain.id.key).send(
+            SessionGrain.SetIdentity(identity: identity, isLinked: false))
     }
 }
 
@@ -143,7 +147,7 @@ extension OrchestraClient {
             let caller = Caller(tenant: tenant == .none ? nil : tenant.name, user: user).changing {
                 $0.authentication = authentication
             }
-            let session = try UserSession(of: caller, cluster: self)
+            let session = try UserSession(cluster: acting(as: caller, in: nil))
             let state = try await session.grain.query(SessionGrain.Read()).value
             for subscription in state.subscriptions { try await session.unsubscribe(id: subscription.id) }
             for identity in state.identities { try await session.unlink(identity) }

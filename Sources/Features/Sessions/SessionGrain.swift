@@ -3,12 +3,13 @@ import OrchestraGrains
 import OrchestraRecords
 import OrchestraWorkflows
 
-/// The grain that stores the session of one user or group. ``UserSession`` is its client, and checks the access rules.
-struct SessionGrain: ErasableGrain, Codable, BuiltInGrain {
+/// The grain that stores the session of one user or group. ``UserSession`` is its client.
+struct SessionGrain: ErasableGrain, Codable {
     static let type: GrainType = "user-session"
     static let options = GrainOptions(essentialCommands: [
-        Unsubscribe.name, MarkRead.name, RotateSecret.name, EraseData.name,
+        Unsubscribe.name, Renew.name, MarkRead.name, RotateSecret.name, EraseData.name,
     ])
+    static let groupPrefix = "group/"
     private static let maximumSubscriptions = 20
     private static let maximumConversations = 100
     private static let maximumIdentities = 100
@@ -26,9 +27,8 @@ struct SessionGrain: ErasableGrain, Codable, BuiltInGrain {
     var listing: GrainListing? { .erasable(at: firstUsedAt ?? Timestamp(millisecondsSinceEpoch: 0)) }
 
     static func key(of caller: Caller, group: String? = nil) -> String {
-        let tenant = caller.fields.homeTenant.flatMap(Tenant.init) ?? .none
-        return tenant.key(
-            group.map { "group/\(shortDigest(of: $0))" } ?? "user/\(shortDigest(of: caller.ownerID ?? ""))")
+        caller.homeTenant.key(
+            group.map { groupPrefix + shortDigest(of: $0) } ?? "user/\(shortDigest(of: caller.ownerID ?? ""))")
     }
 
     struct Subscribe: GrainCommand {
@@ -229,7 +229,7 @@ struct SessionGrain: ErasableGrain, Codable, BuiltInGrain {
                     .conflict, "The idempotency key was used for a different subscription.",
                     nextStep: "Use a new key.")
             }
-            try known.checkControl(by: new.subscriber)
+
             return known
         }
         subscriptions.removeAll { $0.id == new.id }
@@ -276,16 +276,6 @@ extension Subscription {
         OrchestraError(
             .notFound, "There is no subscription \"\(id.prefix(100))\".",
             nextStep: "List the subscriptions to see their ids.")
-    }
-
-    /// Keeps a credential from controlling a subscription that was made with more rights, by the same user or by
-    /// another member of the group.
-    func checkControl(by other: Subscriber) throws(OrchestraError) {
-        guard other.covers(subscriber) else {
-            throw OrchestraError(
-                .forbidden, "The subscription was made with more permissions than you have.",
-                nextStep: "Use a key or token with the same scopes and groups.")
-        }
     }
 
     func requiredWebhook() throws(OrchestraError) -> Webhook {

@@ -8,7 +8,7 @@ import Synchronization
 extension Application {
     /// The built-in feature that provides user sessions, notifications and webhooks.
     package static let sessions = Application(
-        internalGrains: [SessionGrain.self, SubscriptionIndex.self, LinkedIdentity.self, LinkCode.self],
+        builtInGrains: [SessionGrain.self, SubscriptionIndex.self, LinkedIdentity.self, LinkCode.self],
         workflows: [WebhookDelivery.self], activities: [WebhookSender.unconfigured])
 }
 

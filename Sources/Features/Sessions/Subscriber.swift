@@ -11,7 +11,7 @@ package struct Subscriber: Codable, Sendable, Hashable {
     /// Whether the credential names no groups, in which case it can list the approval requests of all groups.
     private var seesAllApprovals = false
     /// Whether the credential can also decide those requests, which makes it a member of every group.
-    private var isInEveryGroup = false
+    private(set) var isInEveryGroup = false
     /// Whether no access rules apply, as for the anonymous caller of an open gateway.
     private var isUnrestricted = false
 

@@ -7,8 +7,9 @@ import OrchestraWorkflows
 /// The pages form a chain. Notifications and changes both enter at the first page and pass through all pages in the
 /// same order. A notification therefore finds each session exactly once. An entry never moves to an earlier page,
 /// because its notifications would then overtake those that are still passing through the chain.
-struct SubscriptionIndex: Grain, Codable {
+struct SubscriptionIndex: BuiltInGrain, Codable {
     static let type = PublishNotification.grainType
+    static let access = AccessPolicy<Self>.closed
     /// The encoded size of the entries at which a page is full, in bytes. It bounds the work of one turn.
     private static let pageSize = 96 << 10
     /// The size up to which the entries of a full page may grow. Beyond it, a changed entry moves to a later page.

@@ -44,25 +44,18 @@ public struct UserSession: Sendable {
         public let missedCount: Int
     }
 
-    /// A client without an identity. The session's own checks apply instead.
+    /// A client that acts as the user.
     let cluster: OrchestraClient
-    let caller: Caller
+    var caller: Caller { cluster.caller }
     let grain: GrainReference<SessionGrain>
     private let group: String?
 
     /// Creates a reference to the session of a caller, or of one of the caller's groups.
-    ///
-    /// - Throws: ``OrchestraError`` with `forbidden` if the caller is not a member of the group.
-    package init(of caller: Caller, group: String? = nil, cluster: OrchestraClient) throws(OrchestraError) {
-        if let group, !Subscriber(caller).isMember(of: group) {
-            throw OrchestraError(
-                .forbidden, "You are not a member of the group \"\(group.prefix(100))\".",
-                nextStep: "Use a key or token that names the group.")
-        }
-        self.cluster = cluster
-        self.caller = caller
+    /// - Parameter cluster: A client that acts as the user. The silo refuses its calls to another group's session.
+    package init(group: String? = nil, cluster: OrchestraClient) throws(OrchestraError) {
+        self.cluster = cluster.acrossTenants
         self.group = group
-        grain = try cluster.grain(SessionGrain.self, key: SessionGrain.key(of: caller, group: group))
+        grain = try self.cluster.grain(SessionGrain.self, key: SessionGrain.key(of: cluster.caller, group: group))
     }
 
     /// Returns the 100 conversations that the user has started most recently, newest first.
@@ -107,11 +100,7 @@ public struct UserSession: Sendable {
         to topics: [String], url: String?, id: String, replaces: Bool
     ) async throws(OrchestraError) -> Subscription {
         try Subscription.check(topics: topics)
-        if group != nil, !subscriber.readsAllWorkflows, topics.contains(where: NotificationEvent.BuiltInTopic.reserves)
-        {
-            throw OrchestraError(
-                .forbidden, "Subscribing a group to approvals, workflows or budgets needs the scope workflows:read.")
-        }
+
         let subscription = Subscription(
             id: id, topics: topics, webhook: url.map(Webhook.init), subscriber: subscriber,
             grant: Grant(caller, now: .now), createdAt: .now)
@@ -124,14 +113,13 @@ public struct UserSession: Sendable {
     /// - Parameter id: The subscription's name.
     /// - Throws: `OrchestraError` with `notFound` if there is no such subscription.
     public func unsubscribe(id: String) async throws(OrchestraError) {
-        // Users may always delete their own subscriptions, even after they have lost a permission.
-        if group != nil { try await subscription(id).checkControl(by: subscriber) }
+
         _ = try await grain.send(SessionGrain.Unsubscribe(id: id))
     }
 
     /// Enables a subscription, and makes it depend on the caller's current credential.
     package func renew(subscription id: String) async throws(OrchestraError) -> Subscription {
-        try await subscription(id).checkControl(by: subscriber)
+
         let renew = SessionGrain.Renew(id: id, subscriber: subscriber, grant: Grant(caller, now: .now))
         return try await waitUntilActive(grain.send(renew))
     }
@@ -155,7 +143,7 @@ public struct UserSession: Sendable {
         // The index receives the subscription a few milliseconds after the session. This is not a long poll, because
         // that would not end if the subscription is deleted in between.
         let deadline = cluster.clock.now + .seconds(10)
-        while try await !cluster.hasCompletionSubscribers(in: Tenant(owning: grain.id.key)) {
+        while try await !cluster.asApplication.hasCompletionSubscribers(in: Tenant(owning: grain.id.key)) {
             guard cluster.clock.now < deadline, !Task.isCancelled else {
                 throw OrchestraError(
                     .deadlineExceeded, "The subscription is stored, but it has not taken effect yet.",

@@ -73,7 +73,7 @@ package final class Gateway: Service {
         let accepted = RecentlyAccepted(capacity: limits.rememberedWorkflows)
         let siloUnavailableReason = siloUnavailableReason ?? Gateway.connectionProblem(of: calls)
         cluster = OrchestraClient(handler: calls, blobStore: configuration.blobStore)
-        let workflowCalls = WorkflowCalls(cluster: cluster)
+
         let functions = WorkflowFunction.latest(of: workflows).filter(\.isPublic)
         let pools = configuration.agents.reduce(into: configuration.pools) { $0[$1.name] = $1.pool }
         let allAgents = configuration.agents + configuration.helperAgents
@@ -97,7 +97,7 @@ package final class Gateway: Service {
             agents: kafka.map { kafka in
                 ResponseCache { try await kafka.describe(pools) }
             }, deadLetters: kafka.map { kafka in ResponseCache { try await kafka.deadLetters() } },
-            kafka: kafka, silos: calls, killProcess: configuration.killProcess, metricsPage: metricsPage,
+            kafka: kafka, killProcess: configuration.killProcess, metricsPage: metricsPage,
             unavailableReasons: {
                 [sink.unavailableReason, siloUnavailableReason() ?? access.readinessProblem].compactMap(\.self)
             },
@@ -105,42 +105,42 @@ package final class Gateway: Service {
             clusterProblem: configuration.clusterProblem)
         let waits = ConcurrencyLimiter(maximumCount: limits.maximumWaits)
         let services = UserServices(
-            calls: workflowCalls, admission: admission, access: access, bodies: bodies, logger: logger)
+            system: cluster, admission: admission, access: access, bodies: bodies, logger: logger)
         let traces = TraceSource(configuration.spans)
         api = GatewayAPI(
             trigger: TriggerEndpoint(
                 nodeID: configuration.nodeID, limits: limits, admission: admission, sink: sink,
-                calls: workflowCalls, ids: WorkflowIDSource(partitionCount: configuration.partitionCount),
+                system: WorkflowCalls(cluster: cluster),
+                ids: WorkflowIDSource(partitionCount: configuration.partitionCount),
                 accepted: accepted, traces: traces,
                 now: { Timestamp.now }),
             status: StatusEndpoint(
-                limits: limits, calls: workflowCalls, accepted: accepted, bodies: bodies,
+                limits: limits, accepted: accepted, bodies: bodies,
                 waits: waits),
-            actions: ActionEndpoint(limits: limits, calls: workflowCalls, bodies: bodies, admission: admission),
-            lists: ListEndpoint(cluster: cluster, limits: limits, bodies: bodies),
+            actions: ActionEndpoint(limits: limits, admission: admission),
+            lists: ListEndpoint(limits: limits),
             grains: GrainEndpoint(
-                handler: calls, methods: configuration.grains, limits: limits),
+                methods: configuration.grains, limits: limits),
             cluster: reports,
-            events: EventEndpoint(calls: workflowCalls, reports: reports, streams: streams),
+            events: EventEndpoint(reports: reports, streams: streams),
             chat: ChatEndpoint(
-                agents: conversationalAgents, calls: workflowCalls, streams: streams, admission: admission),
+                agents: conversationalAgents, streams: streams, admission: admission),
             tools: MCPEndpoint(
-                admission: admission, calls: workflowCalls, streams: streams,
+                admission: admission, streams: streams,
                 bodies: bodies, version: configuration.version),
             conversations: ConversationEndpoint(
-                agents: conversationalAgents, calls: workflowCalls, streams: streams, admission: admission),
-            blobs: BlobEndpoint(calls: workflowCalls, bodies: bodies),
+                agents: conversationalAgents, streams: streams, admission: admission),
+            blobs: BlobEndpoint(bodies: bodies),
             sessions: SessionEndpoint(services: services, waits: waits, webhooks: configuration.webhooks),
-            memories: MemoryEndpoint(services: services, agents: Set(allAgents.map(\.name))),
-            knowledge: KnowledgeEndpoint(services: services, traces: traces),
-            operations: OperationEndpoint(services: services, accepted: accepted),
-            inspection: InspectionEndpoint(services: services),
-            evaluations: EvaluationEndpoint(
-                services: services, agents: allAgents, handlers: Set(pools.keys)),
-            toolControls: ToolEndpoint(services: services, agents: allAgents),
+            memories: MemoryEndpoint(agents: Set(allAgents.map(\.name))),
+            knowledge: KnowledgeEndpoint(traces: traces),
+            operations: OperationEndpoint(limits: limits, accepted: accepted),
+            inspection: InspectionEndpoint(limits: limits),
+            evaluations: EvaluationEndpoint(agents: allAgents, handlers: Set(pools.keys)),
+            toolControls: ToolEndpoint(agents: allAgents),
             sockets: SocketEndpoint(services),
             workflows: functions, version: configuration.version)
-        var routes = Routes(access: access, audit: AuditLog(logger), bodies: bodies)
+        var routes = Routes(access: access, system: cluster, audit: AuditLog(logger), bodies: bodies)
         api.add(to: &routes)
         extensions = Result { () throws(OrchestraError) in
             try ExtensionHost(configuration, services: services, routes: &routes)

@@ -54,7 +54,8 @@ struct GatewayAPI: Sendable {
         toolControls.add(to: &routes)
         // OpenAPI cannot describe a WebSocket protocol, so this endpoint is not in the document.
         routes.get(
-            "/v1/ws", Endpoint("socket", for: .runWorkflows, or: [.readWorkflows, .manageWorkflows, .decide]),
+            "/v1/ws",
+            Endpoint("socket", for: .runWorkflows, or: [.readWorkflows, .manageWorkflows, .decide], lifetime: .stream),
             handler: sockets.connect)
     }
 
@@ -64,7 +65,7 @@ struct GatewayAPI: Sendable {
             routes: routes.known, workflows: workflows, version: version, isOpen: routes.access.isOpen)
         // Few gateways are ever asked for the document, so it is derived on the first request.
         let text = Mutex<[UInt8]?>(nil)
-        routes.get("/openapi.json", Endpoint("openapi")) { _, _ in
+        routes.get("/openapi.json", Endpoint(public: "openapi")) { _, _ in
             text.withLock { text in
                 let bytes = text ?? document.json.jsonBytes
                 text = bytes
@@ -100,12 +101,12 @@ struct GatewayAPI: Sendable {
             "/v1/workflows/{id}",
             Endpoint(
                 "status", summary: "Returns a workflow's status and steps.", for: .readWorkflows,
-                or: GatewayAPI.readers, parameters: [wait]), handler: status.show)
+                or: GatewayAPI.readers, lifetime: .longPoll, parameters: [wait]), handler: status.show)
         routes.get(
             "/v1/workflows/{id}/events",
             Endpoint(
                 "events", summary: "Streams a workflow's events as Server-Sent Events. Send Last-Event-ID to resume.",
-                for: .readWorkflows, or: GatewayAPI.readers), handler: events.workflow)
+                for: .readWorkflows, or: GatewayAPI.readers, lifetime: .stream), handler: events.workflow)
         let cancel = Endpoint(
             "cancel", summary: "Cancels a workflow. A finished workflow is not changed.", for: .runWorkflows,
             or: [.manageWorkflows])
@@ -206,13 +207,13 @@ struct GatewayAPI: Sendable {
             Endpoint(
                 "chat",
                 summary: "Creates an OpenAI-compatible chat completion with an agent. Set `stream` to stream it.",
-                for: .runWorkflows, parameters: [.idempotencyKey], acceptsLargeBody: true),
+                for: .runWorkflows, lifetime: .stream, parameters: [.idempotencyKey], acceptsLargeBody: true),
             handler: chat.complete)
         routes.post(
             "/v1/responses",
             Endpoint(
                 "responses", summary: "Creates an OpenAI-compatible response with an agent. Set `stream` to stream it.",
-                for: .runWorkflows, parameters: [.idempotencyKey], acceptsLargeBody: true),
+                for: .runWorkflows, lifetime: .stream, parameters: [.idempotencyKey], acceptsLargeBody: true),
             handler: chat.respond)
         routes.get(
             "/v1/conversations/{id}",
@@ -226,10 +227,11 @@ struct GatewayAPI: Sendable {
             Endpoint(
                 "sendMessage",
                 summary: "Sends a message to an agent. Streams its answer, tool calls and approval requests "
-                    + "as Server-Sent Events.", for: .runWorkflows, acceptsLargeBody: true), handler: conversations.send
+                    + "as Server-Sent Events.", for: .runWorkflows, lifetime: .stream, acceptsLargeBody: true),
+            handler: conversations.send
         )
         // MCP has its own discovery, so this endpoint is not in the OpenAPI document.
-        routes.post("/mcp", Endpoint("mcp", for: .runWorkflows), handler: tools.respond)
+        routes.post("/mcp", Endpoint("mcp", for: .runWorkflows, lifetime: .stream), handler: tools.respond)
     }
 
     private func addBlobs(to routes: inout Routes) {
@@ -295,16 +297,15 @@ struct GatewayAPI: Sendable {
             "/v1/events",
             Endpoint(
                 "clusterEvents", summary: "Streams membership and placement changes as Server-Sent Events.",
-                for: .readCluster),
-            handler: events.cluster)
+                for: .readCluster, lifetime: .stream), handler: events.cluster)
         routes.get("/metrics", Endpoint("metrics", for: .readCluster), handler: cluster.metrics)
-        routes.get("/health/live", Endpoint("live"), handler: cluster.live)
-        routes.get("/health/ready", Endpoint("ready"), handler: cluster.ready)
+        routes.get("/health/live", Endpoint(public: "live"), handler: cluster.live)
+        routes.get("/health/ready", Endpoint(public: "ready"), handler: cluster.ready)
     }
 
     private func addPage(to routes: inout Routes) {
         for file in PageFile.all {
-            routes.get(RouterPath(file.path), Endpoint("page")) { _, _ in file.response }
+            routes.get(RouterPath(file.path), Endpoint(public: "page")) { _, _ in file.response }
         }
     }
 }

@@ -1,13 +1,10 @@
 package import OrchestraCore
 
 extension OrchestraClient {
-    /// Throws `forbidden` if a direct caller lacks the permission. Calls from application code are not checked.
-    package func require(_ permission: Caller.Permission, to action: String) throws(OrchestraError) {
-        guard caller.isDirect, !caller.has(permission), !caller.has(.manage) else { return }
-        throw OrchestraError(
-            .forbidden, "You need the scope workflows:\(permission.rawValue) to \(action).",
-            nextStep: "Use a key or a token with that scope.")
-    }
+    /// A client for the same user that has the authority of the application, to which no access policy applies.
+    ///
+    /// Use it only after a call that the silo has authorized, and never with a key that the user has chosen.
+    package var asApplication: OrchestraClient { acting(as: caller.inherited, in: tenant) }
 
     /// Returns a client for one tenant, which is the client's own or none unless `name` chooses one.
     package func restricted(to name: String?) throws(OrchestraError) -> OrchestraClient {

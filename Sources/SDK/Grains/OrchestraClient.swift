@@ -15,8 +15,7 @@ public struct OrchestraClient: Sendable {
     package var tenant: Tenant?
     /// The identity that the client's calls carry.
     package private(set) var caller = Caller.anonymous
-    /// The owner id to which lists of workflows are limited, or `nil` for all owners.
-    package var listedOwner: String?
+
     /// The cluster's blob store, or `nil` if all values must fit into records.
     package var blobStore: (any BlobStore)?
     /// The clock of the timeouts that span several calls.

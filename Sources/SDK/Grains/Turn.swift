@@ -228,6 +228,8 @@ package struct TurnOutputs: Sendable, Hashable {
     /// The encoded elements for the grain's lists.
     package var appended: [String: [Bytes]] = [:]
     package var completes = false
+    /// Whether the turn starts work that deletes data, which a tenant at its storage quota must be able to do.
+    package var freesStorage = false
     /// Whether the turn sent a command with a `replyTo` handler.
     package var awaitsReply = false
 

@@ -113,7 +113,7 @@ public final class TestCluster: Sendable {
         guard caller.isRestricted else { return client.acting(as: caller, in: tenant) }
         let direct = caller.changing { fields in
             fields.isDirect = true
-            fields.permissions = canManage ? [.read, .decide, .manage] : [.read, .decide]
+            fields.permissions = canManage ? [.run, .read, .decide, .manage] : [.run, .read, .decide]
         }
         return client.acting(as: direct, in: tenant)
     }
@@ -124,8 +124,8 @@ public final class TestCluster: Sendable {
     ///   read every notification that belongs to no tenant.
     /// - Throws: `OrchestraError` if the session's key is invalid.
     public func session(of caller: Caller = .anonymous) throws(OrchestraError) -> UserSession {
-        try UserSession(
-            of: caller.isRestricted ? caller.changing { $0.permissions = [.read] } : caller, cluster: client)
+        let user = caller.isRestricted ? caller.changing { $0.permissions = [.read] }.asUser : caller
+        return try UserSession(cluster: client.acting(as: user, in: nil))
     }
 
     /// The current time on the virtual clock.

@@ -75,8 +75,10 @@ final class TestWorld: GrainCallHandler {
         // A transaction that waited for other partitions would wait forever, because the monotonic clock stands still.
         configuration.commitLinger = .zero
         let blobs = SiloBlobs(onIdle: { [clock] in clock.notify() })
+        // Unlike a gateway, a test can talk to an agent that is a closure, because test doubles are closures.
         let catalog = try WorkflowCatalog(
-            application.workflows, routes: application.routes, logger: logger,
+            application.workflows, routes: application.routes, publicAgents: PublicAgents(agents: application.agents),
+            logger: logger,
             watchdog: .disabled, alwaysReplays: true, blobs: blobs, observer: SessionObserver())
         let silo = try Silo(
             configuration,

@@ -4,8 +4,9 @@ package import OrchestraGrains
 /// Counts the active schedules of one tenant, so that the tenant's schedule quota holds across the cluster.
 ///
 /// A schedule registers in its first step, and its workflow grain releases the registration when the schedule ends.
-package struct ScheduleRegistry: Grain, Codable {
+package struct ScheduleRegistry: BuiltInGrain, Codable {
     package static let type: GrainType = "schedule-registry"
+    package static let access = AccessPolicy<Self>([.command(CheckQuota.self, requiring: [.run])])
     /// The key of the registry inside each tenant.
     package static let key = "schedules"
 

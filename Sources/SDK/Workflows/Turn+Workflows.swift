@@ -55,10 +55,5 @@ extension Turn {
     }
 
     /// The application's workflows. Only turns of ``WorkflowGrain`` have them.
-    var workflows: WorkflowCatalog {
-        guard let catalog = environment.options.dependency as? WorkflowCatalog else {
-            preconditionFailure("The workflow grain must be registered through WorkflowCatalog.hosting(_:).")
-        }
-        return catalog
-    }
+    var workflows: WorkflowCatalog { WorkflowCatalog.cast(environment.options.dependency) }
 }

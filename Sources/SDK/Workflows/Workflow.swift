@@ -79,6 +79,9 @@ package protocol CleanupWorkflow: Workflow {
     var freesStorage: Bool { get }
 }
 
+/// A built-in workflow that is not public, but that a tenant's administrators start through its own methods.
+package protocol AdministrativeWorkflow: Workflow {}
+
 /// A built-in workflow that copies data from other workflows, and is deleted when one of them is deleted.
 package protocol DerivedWorkflow: Workflow {}
 
@@ -92,6 +95,10 @@ package struct WorkflowFunction: Sendable {
     let mayFreeStorage: Bool
     /// Whether the type is a ``DerivedWorkflow``.
     let isDerived: Bool
+    /// Whether the type is a ``DelegatingWorkflow``.
+    let isDelegating: Bool
+    /// Whether the type is an ``AdministrativeWorkflow``.
+    let isAdministrative: Bool
     /// The JSON Schema of the input.
     package let schema: JSONValue
     /// The property that receives a plain string input, if there is one.
@@ -113,12 +120,19 @@ package struct WorkflowFunction: Sendable {
         retention = W.retention
         mayFreeStorage = W.self is any CleanupWorkflow.Type
         isDerived = W.self is any DerivedWorkflow.Type
+        isDelegating = W.self is any DelegatingWorkflow.Type
+        isAdministrative = W.self is any AdministrativeWorkflow.Type
         let internalProperties = (W.self as? any InternalProperties.Type)?.internalProperties ?? []
         hasInternalProperties = !internalProperties.isEmpty
         schema = JSONSchema.schema(of: W.self).removing(internalProperties)
         let sole = JSONSchema.soleString(of: W.self)
         soleString = sole
         decode = { input throws(OrchestraError) in try input.properties(of: W.self, sole: sole) }
+    }
+
+    /// Returns whether a run with this input only deletes data. An input that cannot be decoded does not count.
+    func freesStorage(_ input: Payload) -> Bool {
+        mayFreeStorage && (try? decode(input) as? any CleanupWorkflow)?.freesStorage == true
     }
 
     /// Returns the function with its input.

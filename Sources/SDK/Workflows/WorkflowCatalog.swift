@@ -8,6 +8,7 @@ package final class WorkflowCatalog: Sendable {
     private let functions: [String: [WorkflowFunction]]
     /// The routes of the task handlers, by name.
     let routes: [String: TaskRoute]
+    let publicAgents: PublicAgents
     /// The time for which a finished workflow can still be queried.
     package let retention: Duration
     /// The time after which a workflow that waits for its next message is removed, by workflow name.
@@ -28,6 +29,7 @@ package final class WorkflowCatalog: Sendable {
     /// - Parameters:
     ///   - workflows: The workflow types, including all versions that are still in use.
     ///   - routes: The routes of the task handlers, by name. Tasks for other names go to the default pool.
+    ///   - publicAgents: The agents and tools that users may run. The default is none.
     ///   - retention: The time for which finished workflows are kept.
     ///   - idleRetention: The time for which workflows that wait for their next message are kept, by name. By
     ///     default, they remain.
@@ -41,13 +43,15 @@ package final class WorkflowCatalog: Sendable {
     ///   - observer: The connection to user sessions. By default, no built-in notifications are published.
     /// - Throws: ``OrchestraError`` with `badConfiguration` for an empty name, or a duplicate or invalid version.
     package init(
-        _ workflows: [any Workflow.Type], routes: [String: TaskRoute] = [:], retention: Duration = .days(7),
+        _ workflows: [any Workflow.Type], routes: [String: TaskRoute] = [:],
+        publicAgents: PublicAgents = PublicAgents(), retention: Duration = .days(7),
         idleRetention: [String: Duration] = [:],
         logger: Logger = Logger(label: "orchestra.workflows"), spans: SpanSink? = nil, hasThreads: Bool = true,
         watchdog: WorkflowWatchdog = .realTime, alwaysReplays: Bool = false, blobs: SiloBlobs = SiloBlobs(),
         observer: (any WorkflowObserver)? = nil
     ) throws(OrchestraError) {
         self.routes = routes
+        self.publicAgents = publicAgents
         self.blobs = blobs
         self.observer = observer
         self.retention = retention
@@ -93,7 +97,7 @@ package final class WorkflowCatalog: Sendable {
         options.handlesPoisonMessages = true
         options.publishesToAllStreams = true
         options.additionalStreams = taskStreams
-        options.authorizeListRead = { grain, context in try WorkflowGrain.authorizeListRead(of: grain, context) }
+
         options.preferredExecutor = threads
         options.dependency = self
         var blobOptions = GrainOptions(essentialCommands: BlobRecord.essentialCommands.union([BlobUsage.Add.name]))
@@ -121,6 +125,22 @@ package final class WorkflowCatalog: Sendable {
 
     /// Returns the version that new runs start with.
     func latest(_ name: String) -> WorkflowFunction? { functions[name]?.last }
+
+    /// Returns the version that new runs start with, or throws `notFound`.
+    func latest(named name: String) throws(OrchestraError) -> WorkflowFunction {
+        guard let function = latest(name) else {
+            throw OrchestraError(.notFound, "No workflow is named \"\(name.prefix(100))\" on this cluster.")
+        }
+        return function
+    }
+
+    /// Returns the catalog that ``hosting(_:)`` has made a grain's dependency.
+    static func cast(_ dependency: (any AnyObject & Sendable)?) -> WorkflowCatalog {
+        guard let catalog = dependency as? WorkflowCatalog else {
+            preconditionFailure("The workflow grain must be registered through WorkflowCatalog.hosting(_:).")
+        }
+        return catalog
+    }
 
     /// Returns a version of a workflow. Version 0 selects the latest.
     ///

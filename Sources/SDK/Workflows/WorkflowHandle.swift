@@ -286,8 +286,8 @@ extension GrainReference<WorkflowGrain> {
     package func fork(
         from step: String, _ input: Payload?, id: String?, timeout: Duration = .seconds(10)
     ) async throws(OrchestraError) -> GrainReference<WorkflowGrain> {
-        let status = try await self.query(GetStatus(), timeout: timeout).value
-        let owner = try Caller(encoded: await self.query(GetReplayOrigin(), timeout: timeout).value.owner)
+        let original = try await self.query(GetForkOrigin(), timeout: timeout).value
+        let owner = try Caller(encoded: original.owner)
         var entries = try await journal(from: 0, timeout: timeout)
         // Entries before the last start entry belong to earlier executions.
         entries.removeFirst(entries.lastIndex { $0.input != nil } ?? 0)
@@ -303,7 +303,7 @@ extension GrainReference<WorkflowGrain> {
             return result
         }
         let start = StartWorkflow(
-            workflow: status.workflow, input: input ?? entries.first?.input ?? .empty,
+            workflow: original.workflow, input: input ?? entries.first?.input ?? .empty,
             known: known, inputIsStored: input == nil, origin: "\(self.id.key)/\(step)",
             decisions: PastDecision.all(in: entries, of: self.id.key), requesters: owner.requesters)
         let key = try Tenant(owning: self.id.key).resolve(id ?? UUID().uuidString.lowercased())

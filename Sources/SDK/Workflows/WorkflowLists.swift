@@ -127,13 +127,7 @@ extension OrchestraClient {
         matching filter: WorkflowFilter = WorkflowFilter(), limit: Int = 50, after: String? = nil,
         timeout: Duration = .seconds(10)
     ) async throws(OrchestraError) -> WorkflowList {
-        var wanted = try filter.search(in: tenant ?? .none, query: GetSummary.name, limit: limit)
-        if let listedOwner {
-            guard wanted.owners.isEmpty || wanted.owners.contains(listedOwner) else {
-                return WorkflowList(workflows: [], next: nil, isIncomplete: false)
-            }
-            wanted.owners = [listedOwner]
-        }
+        let wanted = try filter.search(in: tenant ?? .none, query: GetSummary.name, limit: limit)
         let (workflows, next, isIncomplete) = try await search(
             wanted, as: WorkflowSnapshot.self, after: after, timeout: timeout)
         return WorkflowList(workflows: workflows, next: next, isIncomplete: isIncomplete)

@@ -139,6 +139,16 @@ extension StartWorkflow {
     package init(_ workflow: String, _ input: Payload) { self.init(workflow: workflow, input: input) }
 }
 
+/// The query with which a fork begins. Its access rule decides whether a user may fork the workflow.
+struct GetForkOrigin: GrainQuery {
+    struct Reply: Codable, Sendable {
+        /// The name of the workflow's type.
+        var workflow: String
+        /// The encoded identity that has started the workflow.
+        var owner: String?
+    }
+}
+
 /// The query for the step number of an approval request.
 package struct FindApproval: GrainQuery {
     package typealias Reply = Int

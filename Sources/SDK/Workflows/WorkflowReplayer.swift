@@ -163,11 +163,6 @@ struct WorkflowJournal {
 }
 
 extension GrainReference<WorkflowGrain> {
-    /// Returns the input of the workflow's current run.
-    package func currentInput(timeout: Duration) async throws(OrchestraError) -> Payload? {
-        let begin = try await self.query(GetReplayOrigin(), timeout: timeout).value.firstEntry
-        return try await elements(of: .journal, from: begin, limit: 1, timeout: timeout).page.elements.first?.input
-    }
 
     /// Returns the workflow's journal from an index to its end.
     func journal(from first: Int, timeout: Duration) async throws(OrchestraError) -> [JournalEntry] {

@@ -112,7 +112,7 @@ extension WorkflowSnapshot {
     /// The rule also applies to application code that runs for a user. Otherwise another user could create the
     /// workflow first and read the data that is sent to it.
     package func acceptsRepeatedStart(from caller: Caller) -> Bool {
-        caller.has(.manage) || caller.ownerID == ownerID || ownerID == nil && !caller.isDirect
+        caller.has(.manage) || caller.ownerID == ownerID || ownerID == nil && caller.authority != .user
     }
 
     /// Rejects a repeated start of a cancelled schedule, because the caller would wrongly assume that it is running.
@@ -153,8 +153,9 @@ public struct GetStatus: GrainQuery {
 
     /// Whether the query waits until the workflow has ended or is suspended, up to the call's deadline.
     public var untilFinished: Bool
-    /// Whether the query fails unless its caller may also change the workflow.
-    package var isForChange: Bool?
+    /// The right that a user needs for this query, or `nil` if reading is enough. It checks the right before an
+    /// operation that takes several calls.
+    package var requiredRight: WorkflowRight?
 
     /// Creates the query.
     ///
@@ -166,7 +167,14 @@ public struct GetStatus: GrainQuery {
     public init(from decoder: any Decoder) throws {
         let values = try decoder.container(keyedBy: CodingKeys.self)
         untilFinished = try values.decodeIfPresent(Bool.self, forKey: .untilFinished) ?? false
-        isForChange = try values.decodeIfPresent(Bool.self, forKey: .isForChange)
+        requiredRight = try values.decodeIfPresent(WorkflowRight.self, forKey: .requiredRight)
+    }
+}
+
+extension GetStatus {
+    package init(requiring right: WorkflowRight) {
+        self.init()
+        requiredRight = right
     }
 }
 

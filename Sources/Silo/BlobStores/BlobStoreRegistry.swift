@@ -6,8 +6,9 @@ package import OrchestraGrains
 ///
 /// Equal settings do not prove that, because the same path can name a different directory on each machine. A store
 /// therefore holds a random id, which every node reads and reports periodically.
-package struct BlobStoreRegistry: InMemoryGrain, Codable {
+package struct BlobStoreRegistry: InMemoryGrain, BuiltInGrain, Codable {
     package static let type: GrainType = "blob-store-registry"
+    package static let access = AccessPolicy<Self>.closed
     /// The time between two reports of a node.
     package static let reportInterval = Duration.seconds(10)
     private static let key = "nodes"

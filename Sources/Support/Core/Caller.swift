@@ -24,8 +24,10 @@ public struct Caller: Sendable, Hashable {
         case channel
     }
 
-    /// The operations that a caller may perform besides using its own workflows.
+    /// The operations that a user may perform.
     package enum Permission: String, Sendable, CaseIterable {
+        /// Start workflows, and use the caller's own workflows and memories.
+        case run
         /// Read the workflows of other users.
         case read
         /// Fork and reset workflows, and change other users' workflows.
@@ -34,6 +36,30 @@ public struct Caller: Sendable, Hashable {
         case decide
         /// Count as a member of every group.
         case anyGroup
+        /// Use the other permissions to read in every tenant.
+        case readCluster
+        /// Operate the cluster, and use the other permissions to make changes in every tenant.
+        case operateCluster
+
+        /// The scope of a key or a token that grants the permission.
+        package var scope: String {
+            switch self {
+            case .run, .read, .manage, .decide: "workflows:\(rawValue)"
+            case .anyGroup: "workflows:decide"
+            case .readCluster: "cluster:read"
+            case .operateCluster: "cluster:operate"
+            }
+        }
+    }
+
+    /// The authority with which a call is made. A silo applies its access policies to the calls of users.
+    package enum Authority: Sendable {
+        /// A user has asked for exactly this call, through a gateway or a batch operation.
+        case user
+        /// Code of the application or the runtime makes the call while it works for a user.
+        case application
+        /// The call comes from a node, from a program with the cluster secret, or through an open gateway.
+        case system
     }
 
     package struct Fields: Sendable, Hashable {
@@ -113,7 +139,11 @@ public struct Caller: Sendable, Hashable {
 
     package var fields: Fields { storage?.fields ?? Fields() }
     package var keyID: String? { storage?.fields.keyID }
-    package var isDirect: Bool { storage?.fields.isDirect ?? false }
+    /// The tenant that has issued the caller's credential.
+    package var homeTenant: Tenant { storage?.fields.homeTenant.flatMap { Tenant($0) } ?? .none }
+    private var isDirect: Bool { storage?.fields.isDirect ?? false }
+
+    package var authority: Authority { isDirect ? .user : isRestricted ? .application : .system }
 
     /// Whether access rules apply. Anonymous callers and the service identity are as trusted as the cluster itself.
     package var isRestricted: Bool { authentication != nil && authentication != .service }
@@ -136,7 +166,15 @@ public struct Caller: Sendable, Hashable {
         !isRestricted || storage?.fields.permissions.contains(permission) == true
     }
 
-    /// The identity that work inherits from this caller.
+    package func has(anyOf permissions: [Permission]) -> Bool { permissions.contains(where: has) }
+
+    /// Whether the caller runs the cluster. A tenant's administrator does not, whichever scopes its key has.
+    package var isOperator: Bool { has(.operateCluster) }
+
+    /// This identity with the authority of a user, for code that only relays a user's request.
+    package var asUser: Caller { isDirect ? self : changing { $0.isDirect = true } }
+
+    /// The identity that work inherits from this caller. It has the authority of the application.
     package var inherited: Caller { isDirect ? changing { $0.isDirect = false } : self }
 
     /// Returns this identity as the grain with the given key sees it: a caller without a tenant adopts the grain's

@@ -31,6 +31,10 @@ public struct OrchestraError: Error, Sendable, CustomStringConvertible {
         public static let rejected = Code(rawValue: "rejected")
         /// The caller does not have permission for the operation.
         public static let forbidden = Code(rawValue: "forbidden")
+        /// The credential of a request is missing or invalid, or was revoked while the request ran.
+        public static let unauthorized = Code(rawValue: "unauthorized")
+        /// A request to a gateway has run for longer than its limit, and was stopped.
+        public static let requestTimedOut = Code(rawValue: "requestTimedOut")
         /// A queue is full or a memory limit has been reached. Retry after a short delay.
         public static let overloaded = Code(rawValue: "overloaded")
         /// A tenant or a workflow has used up its quota. A retry succeeds only after some of the quota is released.

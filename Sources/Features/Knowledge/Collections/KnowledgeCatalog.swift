@@ -23,8 +23,11 @@ public struct KnowledgeInfo: Codable, Sendable, Hashable {
 }
 
 /// The knowledge collections of one tenant.
-struct KnowledgeCatalog: Grain, Codable, BuiltInGrain {
+struct KnowledgeCatalog: BuiltInGrain, Codable {
     static let type: GrainType = "knowledge-catalog"
+    static let access = AccessPolicy<Self>([
+        .query(Find.self, requiring: .tenantReaders), .query(List.self, requiring: .tenantReaders),
+    ])
     static let options = GrainOptions(essentialCommands: [Remove.name, Save.name])
     static let key = "knowledge"
     private static let maximumCount = 1_000

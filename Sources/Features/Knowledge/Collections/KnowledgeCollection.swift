@@ -84,8 +84,7 @@ extension OrchestraClient {
     ///   or none.
     /// - Throws: `OrchestraError` with `forbidden` for a user without `workflows:read`.
     public func knowledgeCollections(tenant: String? = nil) async throws(OrchestraError) -> [KnowledgeInfo] {
-        try require(.read, to: "list knowledge collections")
-        return try await restricted(to: tenant).grain(KnowledgeCatalog.self, key: KnowledgeCatalog.key)
+        try await restricted(to: tenant).grain(KnowledgeCatalog.self, key: KnowledgeCatalog.key)
             .query(KnowledgeCatalog.List()).value
     }
 
@@ -125,7 +124,6 @@ public struct KnowledgeCollection: Sendable {
         _ documents: some Sequence<KnowledgeDocument>, replacingFolder folder: String? = nil,
         keeping kept: @autoclosure () -> [String] = [], budget: Budget? = nil
     ) async throws(OrchestraError) -> WorkflowHandle<KnowledgeUpdate> {
-        try cluster.require(.manage, to: "change a knowledge collection")
         var batches: [KnowledgeUpdate.Batch] = []
         var names: Set<String> = []
         var pending: [KnowledgeDocument] = []
@@ -164,7 +162,7 @@ public struct KnowledgeCollection: Sendable {
     ///   path or `/`, or with `forbidden`.
     @discardableResult
     public func remove(_ paths: [String]) async throws(OrchestraError) -> WorkflowHandle<KnowledgeUpdate> {
-        try await checkChange()
+        _ = try await existingInfo()
         // To the indexer, an empty path means the whole collection.
         guard !paths.contains(where: { $0.utf8.allSatisfy { $0 == UInt8(ascii: "/") } }) else {
             throw OrchestraError(
@@ -183,7 +181,7 @@ public struct KnowledgeCollection: Sendable {
     /// - Throws: `OrchestraError` with `notFound` if the collection does not exist, or with `forbidden`.
     @discardableResult
     public func reindex(budget: Budget? = nil) async throws(OrchestraError) -> WorkflowHandle<KnowledgeUpdate> {
-        try await checkChange()
+        _ = try await existingInfo()
         return try await start(.reindex, budget: budget)
     }
 
@@ -193,7 +191,7 @@ public struct KnowledgeCollection: Sendable {
     /// - Throws: `OrchestraError` with `notFound` if the collection does not exist, or with `forbidden`.
     @discardableResult
     public func delete() async throws(OrchestraError) -> WorkflowHandle<KnowledgeUpdate> {
-        try await checkChange()
+        _ = try await existingInfo()
         return try await start(.delete)
     }
 
@@ -211,7 +209,6 @@ public struct KnowledgeCollection: Sendable {
     public func search(
         _ query: String, filter: [String: String] = [:], limit: Int = 5, mode: SearchMode = .vector
     ) async throws(OrchestraError) -> [Passage] {
-        try cluster.require(.read, to: "search a knowledge collection")
         guard (1...50).contains(limit), filter.byteCount <= KnowledgeDocument.maximumMetadataSize else {
             throw OrchestraError(
                 .invalidArgument, "A search needs a limit from 1 to 50, and a filter of at most 2,000 bytes.")
@@ -220,21 +217,14 @@ public struct KnowledgeCollection: Sendable {
         let search = KnowledgeSearch(
             collection: name, query: query.truncated(toBytes: KnowledgeSearch.maximumQuerySize), filter: filter,
             limit: limit, mode: mode)
-        return try await application.start(search).result().passages()
-    }
-
-    /// A client that may start the built-in workflows on the caller's behalf. Check the caller's permissions first.
-    private var application: OrchestraClient { cluster.acting(as: cluster.caller.inherited, in: cluster.tenant) }
-
-    private func checkChange() async throws(OrchestraError) {
-        try cluster.require(.manage, to: "change a knowledge collection")
-        _ = try await existingInfo()
+        // Users cannot read internal workflows. The catalog's query above has authorized the search.
+        return try await cluster.asApplication.start(search).result().passages()
     }
 
     private func start(
         _ operation: KnowledgeUpdate.Operation, budget: Budget? = nil
     ) async throws(OrchestraError) -> WorkflowHandle<KnowledgeUpdate> {
-        try await application.start(
+        try await cluster.start(
             KnowledgeUpdate(collection: name, operation: operation, budget: budget),
             id: "knowledge-\(name)-\(Hexadecimal.random(byteCount: 6))")
     }

@@ -9,7 +9,7 @@ import Synchronization
 public struct KnowledgeUpdate: Workflow {
     /// The workflow's name, which is `knowledge-update`.
     public static let name = "knowledge-update"
-    /// Callers start it only through ``KnowledgeCollection``, which checks their permissions.
+    /// Administrators start it through ``KnowledgeCollection``.
     public static let isPublic = false
     /// The number of batches that are indexed at the same time.
     private static let concurrency = 4
@@ -129,7 +129,7 @@ public struct KnowledgeUpdate: Workflow {
     }
 }
 
-extension KnowledgeUpdate: CleanupWorkflow {
+extension KnowledgeUpdate: CleanupWorkflow, AdministrativeWorkflow {
     package var freesStorage: Bool {
         switch operation {
         case .remove, .delete: true

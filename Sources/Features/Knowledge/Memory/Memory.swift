@@ -40,11 +40,15 @@ public enum MemoryScope: Sendable, Hashable {
     /// The tenant. All its users and all agents with `memory: .tenant` share these memories.
     case tenant
 
+    /// The start of the keys of all users' own memories.
+    static let userPrefix = "memory/user/"
+
     /// Returns the key of the scope's grain, without the tenant's prefix.
     package func key(for caller: Caller) -> String {
         switch self {
         // A service identity must not share the memories of anonymous callers, or of a user with the same name.
-        case .user: "memory/user/" + shortDigest(of: caller.ownerID ?? caller.user.map { "service:\($0)" } ?? "")
+        case .user:
+            MemoryScope.userPrefix + shortDigest(of: caller.ownerID ?? caller.user.map { "service:\($0)" } ?? "")
         case .agent(let name): "memory/agent/\(name)"
         case .tenant: "memory/tenant"
         }
@@ -60,10 +64,10 @@ extension OrchestraClient {
     /// Returns the memories of a scope, in the client's tenant.
     ///
     /// - Parameter scope: The owner. `.user` is the identity with which the client acts.
-    /// - Throws: `OrchestraError` with `forbidden` if a user without `workflows:manage` asks for shared memories.
+    /// - Returns: The memories. For a user without `workflows:manage`, the methods of shared memories throw `forbidden`.
+    /// - Throws: `OrchestraError` with `invalidArgument` if the agent's name is too long.
     public func memories(of scope: MemoryScope) throws(OrchestraError) -> MemoryCollection {
-        if scope != .user { try require(.manage, to: "use the memories of an agent or a tenant") }
-        return MemoryCollection(bank: try grain(MemoryBank.self, key: scope.key(for: caller)))
+        MemoryCollection(bank: try grain(MemoryBank.self, key: scope.key(for: caller)))
     }
 }
 

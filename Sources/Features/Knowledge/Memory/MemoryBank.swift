@@ -6,8 +6,14 @@ import OrchestraWorkflows
 /// The memories of one scope.
 ///
 /// A memory is stored without an embedding, so storing it needs no model. Workers add the embeddings before a recall.
-struct MemoryBank: ErasableGrain, Codable, BuiltInGrain {
+struct MemoryBank: ErasableGrain, Codable {
     static let type: GrainType = "memory-bank"
+    static let access = AccessPolicy<Self>([
+        .command(Remember.self, if: { try authorize($1) }),
+        .command(Edit.self, if: { try authorize($1) }),
+        .command(Forget.self, if: { try authorize($1) }),
+        .query(List.self, if: { try authorize($1) }),
+    ])
     static let options = GrainOptions(essentialCommands: [Forget.name, EraseData.name])
     private static let maximumCount = 5_000
     /// The maximum total size of the profile, in bytes. Its oldest memories become ordinary ones to make room.
@@ -157,6 +163,16 @@ struct MemoryBank: ErasableGrain, Codable, BuiltInGrain {
             return page
         }
         Reminder(Log.reminder) { bank, turn in try bank.log.compact(&turn) }
+    }
+
+    /// Lets users work with their own memories, and administrators with those of the agents and the tenant.
+    private static func authorize(_ request: AccessRequest) throws(OrchestraError) {
+        let name = Tenant(owning: request.key).localName(of: request.key)
+        guard name.utf8.starts(with: MemoryScope.userPrefix.utf8) else { return try request.require(anyOf: [.manage]) }
+        guard name == MemoryScope.user.key(for: request.caller) else {
+            throw OrchestraError(.forbidden, "These memories belong to another user.")
+        }
+        try request.require(anyOf: [.run])
     }
 
     /// Returns up to 32 of the latest memories that need a vector from a model and have room for it.

@@ -2,8 +2,9 @@ import OrchestraCore
 import OrchestraGrains
 
 /// One of the shards of a collection in the ``EmbeddedVectorStore``.
-struct DocumentBucket: Grain, Codable, BuiltInGrain {
+struct DocumentBucket: BuiltInGrain, Codable {
     static let type: GrainType = "knowledge-bucket"
+    static let access = AccessPolicy<Self>.closed
     static let options = GrainOptions(essentialCommands: [Delete.name])
 
     struct Summary: Codable, Sendable {
@@ -71,8 +72,9 @@ struct DocumentBucket: Grain, Codable, BuiltInGrain {
 }
 
 /// The revisions of a collection's buckets. One query tells a worker which of its cached buckets are out of date.
-struct BucketDirectory: Grain, Codable, BuiltInGrain {
+struct BucketDirectory: BuiltInGrain, Codable {
     static let type: GrainType = "knowledge-directory"
+    static let access = AccessPolicy<Self>.closed
     static let options = GrainOptions(essentialCommands: [Update.name])
 
     struct Status: Codable, Sendable {

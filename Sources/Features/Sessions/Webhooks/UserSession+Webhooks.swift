@@ -8,7 +8,7 @@ extension UserSession {
     package func rotateSecret(
         of id: String, overlap: Duration, requestID: String?
     ) async throws(OrchestraError) -> Subscription {
-        try await subscription(id).checkControl(by: subscriber)
+
         let rotate = SessionGrain.RotateSecret(id: id, secret: WebhookSignature.makeSecret(), overlap: overlap)
         return try await grain.send(rotate, requestID: requestID)
     }
@@ -50,7 +50,8 @@ extension UserSession {
                 nextStep: "Use the sequence number of a listed delivery or notification.")
         }
         let delivery = WebhookDelivery(entry.notification, to: subscription, of: grain.id.key)
-        try await cluster.signalWithStart(delivery, id: key(of: delivery), signal: WebhookDelivery.replaySignal, "")
+        try await cluster.asApplication.signalWithStart(
+            delivery, id: key(of: delivery), signal: WebhookDelivery.replaySignal, "")
         return delivery.id
     }
 
@@ -61,7 +62,7 @@ extension UserSession {
         var status: WebhookDelivery.Status?
         do throws(OrchestraError) {
             status =
-                try await cluster.workflow(WebhookDelivery.self, id: key(of: delivery))
+                try await cluster.asApplication.workflow(WebhookDelivery.self, id: key(of: delivery))
                 .query(WebhookDelivery.Status.name, as: WebhookDelivery.Status.self) ?? WebhookDelivery.Status()
         } catch {
             guard error.code == .notFound else { throw error }

@@ -56,11 +56,12 @@ package final class Access: Sendable {
         return principal
     }
 
-    /// Checks that a principal has a required scope.
+    /// Checks that a principal has one of some scopes.
     ///
-    /// - Throws: ``Problem`` 403 if the principal has neither the scope nor one of the alternatives.
-    func check(_ principal: Principal, has scope: AccessScope, or alternatives: [AccessScope]) throws(Problem) {
-        guard !principal.scopes.isDisjoint(with: alternatives + [scope]) else {
+    /// - Throws: ``Problem`` 403, which names the first scope.
+    func check(_ principal: Principal, hasAnyOf scopes: [AccessScope]) throws(Problem) {
+        guard !principal.scopes.isDisjoint(with: scopes) else {
+            let scope = scopes[0]
             var problem = Problem(
                 .forbidden, code: "forbidden",
                 detail: "The key \"\(principal.caller.user ?? "")\" does not have the scope \(scope.rawValue).",

@@ -50,8 +50,9 @@ package struct AccessKey: Codable, Sendable, Hashable {
 }
 
 /// The grain that stores a cluster's API keys. Gateways watch it for changes.
-package struct AccessKeys: Grain, Codable, BuiltInGrain {
+package struct AccessKeys: BuiltInGrain, Codable {
     package static let type = IsKeyActive.grainType
+    package static let access = AccessPolicy<Self>.closed
     package static let options = GrainOptions(essentialCommands: [Revoke.name])
     /// The grain key of the only instance.
     package static let key = IsKeyActive.grainKey

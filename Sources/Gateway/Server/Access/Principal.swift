@@ -33,11 +33,15 @@ struct Principal: Sendable {
     let expiresAt: Timestamp?
 
     /// The unauthenticated caller of an open gateway. It has every scope.
-    static let anonymous = Principal()
+    static let anonymous = Principal(unauthenticated: .anonymous, scopes: Set(AccessScope.allCases))
 
-    private init() {
-        caller = .anonymous
-        scopes = Set(AccessScope.allCases)
+    /// The sender of a request to a public endpoint. It has no scope.
+    static let nobody = Principal(
+        unauthenticated: Caller.anonymous.changing { $0.authentication = .channel }.asUser, scopes: [])
+
+    private init(unauthenticated caller: Caller, scopes: Set<AccessScope>) {
+        self.caller = caller
+        self.scopes = scopes
         tenant = .none
         expiresAt = nil
     }
@@ -56,7 +60,8 @@ struct Principal: Sendable {
         self.tenant = tenant
         self.expiresAt = expiresAt
         let permissions: [AccessScope: Caller.Permission] = [
-            .readWorkflows: .read, .manageWorkflows: .manage, .decide: .decide,
+            .runWorkflows: .run, .readWorkflows: .read, .manageWorkflows: .manage, .decide: .decide,
+            .readCluster: .readCluster, .operateCluster: .operateCluster,
         ]
         var fields = Caller.Fields()
         fields.authentication = authentication
@@ -65,7 +70,7 @@ struct Principal: Sendable {
         fields.claims = claims
         fields.homeTenant = tenant == .none ? nil : tenant.name
         fields.groups = groups ?? []
-        fields.permissions = Set(scopes.compactMap { permissions[$0] } + (groups == nil ? [.anyGroup] : []))
+        fields.permissions = Set(self.scopes.compactMap { permissions[$0] } + (groups == nil ? [.anyGroup] : []))
         fields.isDirect = true
         fields.otherRequesters = otherRequesters
         caller = Caller(fields)

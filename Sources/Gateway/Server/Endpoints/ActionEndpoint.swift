@@ -8,8 +8,7 @@ import OrchestraWorkflows
 /// The endpoints that act on a workflow: signal, query, approve or reject, resume, reset and fork.
 struct ActionEndpoint: Sendable {
     let limits: GatewayLimits
-    let calls: WorkflowCalls
-    let bodies: RequestBodies
+
     let admission: WorkflowAdmission
 
     /// Handles `POST /v1/workflows/{id}/signals/{name}`. The body is any JSON value.
@@ -22,8 +21,8 @@ struct ActionEndpoint: Sendable {
         }
         let text = Payload(body.value ?? .string(""))
         try limits.check(largeInputSize: text.text.utf8.count)
-        let stored = try await calls.cluster.blobs(of: id).offload(text)
-        _ = try await calls.from(context).send(
+        let stored = try await context.cluster.blobs(of: id).offload(text)
+        _ = try await context.calls.send(
             DeliverSignal(name, text: stored), to: id, timeout: limits.callTimeout * 2)
         return try Reply(API.AcceptedSignal(workflowId: id, signal: name))
     }
@@ -33,7 +32,7 @@ struct ActionEndpoint: Sendable {
         -> Reply<API.AcceptedSignal>
     {
         let id = try context.workflowID(isChange: true)
-        let calls = calls.from(context)
+        let calls = context.calls
         let key = try request.idempotencyKey()
         guard DeliverSignal.isName(body.signal) else {
             throw Problem.invalid("The field \"signal\" is not a valid name.", "Use a name of 1 to 200 bytes.")
@@ -57,12 +56,10 @@ struct ActionEndpoint: Sendable {
     /// Handles `GET /v1/workflows/{id}/queries/{name}`.
     func query(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.UserData> {
         let id = try context.workflowID(isChange: false)
-        let calls = calls.from(context)
+        let calls = context.calls
         let name = context.parameters.get("name")?.percentDecoded ?? ""
-        let json = try await bodies.admit(context) {
-            try await calls.cluster.grain(WorkflowGrain.self, key: id)
-                .query(GetQueryValue(name: name), timeout: limits.callTimeout * 2).value
-        }
+        let json = try await calls.cluster.grain(WorkflowGrain.self, key: id)
+            .query(GetQueryValue(name: name), timeout: limits.callTimeout * 2).value
         guard let json else {
             throw Problem(
                 .notFound, code: "notFound",
@@ -87,7 +84,7 @@ struct ActionEndpoint: Sendable {
             "edited": "\(decision.edited != nil)",
         ])
         // `WorkflowCalls.send` would report a decision that does not fit the request as an internal error.
-        let decided = try await calls.from(context).cluster.grain(WorkflowGrain.self, key: step.workflow).send(
+        let decided = try await context.cluster.grain(WorkflowGrain.self, key: step.workflow).send(
             SubmitApproval(step: step.number, decision), timeout: limits.callTimeout * 2)
         return try Reply(
             API.Decision(
@@ -97,7 +94,7 @@ struct ActionEndpoint: Sendable {
     /// Handles `POST /v1/workflows/{id}/resume`.
     func resume(_ body: API.Empty, request: Request, context: Routes.Context) async throws -> Reply<API.Workflow> {
         let id = try context.workflowID(isChange: true)
-        let calls = calls.from(context)
+        let calls = context.calls
         let snapshot = try await calls.send(ResumeWorkflow(), to: id, timeout: limits.callTimeout * 2)
         return try await Reply(calls.answer(for: context.principal, snapshot, timeout: limits.callTimeout))
     }
@@ -107,9 +104,9 @@ struct ActionEndpoint: Sendable {
         _ body: API.ResetRequest, request: Request, context: Routes.Context
     ) async throws -> Reply<API.Workflow> {
         let id = try context.workflowID(isChange: true)
-        let calls = calls.from(context)
+        let calls = context.calls
         context.audit?.note(["step": body.to])
-        _ = try await admission.checkRepetition(of: id, calls)
+
         let snapshot = try await calls.send(ResetWorkflow(to: body.to), to: id, timeout: limits.callTimeout * 2)
         return try await Reply(calls.answer(for: context.principal, snapshot, timeout: limits.callTimeout))
     }
@@ -119,11 +116,11 @@ struct ActionEndpoint: Sendable {
         _ body: API.ForkRequest, request: Request, context: Routes.Context
     ) async throws -> Reply<API.AcceptedWorkflow> {
         let original = try context.workflowID(isChange: true)
-        let calls = calls.from(context)
+        let calls = context.calls
         let id = try body.id.map { name throws(Problem) in try context.principal.key(name, isChange: true) }
         var input = body.input.map { Payload($0) }
-        let name = try await admission.checkRepetition(of: original, calls)
         if let given = input {
+            let name = try await calls.status(of: original, timeout: limits.callTimeout).workflow
             try admission.check(name, given)
             input = try await calls.offload(input: given, of: name, id: original)
         }

@@ -10,7 +10,7 @@ import OrchestraWorkflows
 /// A blob belongs to a tenant. Within the tenant, its id is the permission to read it. An id is a digest of the
 /// contents.
 struct BlobEndpoint: Sendable {
-    let calls: WorkflowCalls
+
     let bodies: RequestBodies
 
     /// Handles `POST /v1/blobs`. The body is the blob's contents.
@@ -25,7 +25,7 @@ struct BlobEndpoint: Sendable {
         let isKnown = BlobEndpoint.isMediaType(type) && type != "application/x-www-form-urlencoded"
         let mediaType = isKnown ? type : "application/octet-stream"
         let name = request.uri.queryParameters["name"].map { String($0).truncated(toBytes: 500) }
-        let blobs = calls.from(context).cluster.blobs(of: try context.principal.key("blob", isChange: true))
+        let blobs = context.cluster.blobs(of: try context.principal.key("blob", isChange: true))
         return try await bodies.readLarge(request, context: context) { body in
             let id = try await blobs.write(
                 Array(body.readableBytesView), mediaType: mediaType, name: name, salt: context.caller.ownerID ?? "")
@@ -38,7 +38,7 @@ struct BlobEndpoint: Sendable {
     /// Handles `GET /v1/blobs/{id}`.
     func download(_ request: Request, _ context: Routes.Context) async throws -> BinaryReply {
         let key = try context.workflowID(isChange: false)
-        let blobs = calls.from(context).cluster.blobs(of: key)
+        let blobs = context.cluster.blobs(of: key)
         let id = Tenant(owning: key).removingPrefixes(from: key)
         let info = try await blobs.info(of: id)
         let mediaType = BlobEndpoint.isMediaType(info.mediaType) ? info.mediaType : "application/octet-stream"

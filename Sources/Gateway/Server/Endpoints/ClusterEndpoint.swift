@@ -15,8 +15,7 @@ struct ClusterEndpoint: Sendable {
     let agents: ResponseCache<API.PoolList>?
     let deadLetters: ResponseCache<[API.DeadLetter]>?
     let kafka: KafkaEndpoint?
-    /// Delivers messages that are addressed to a silo instead of a grain.
-    let silos: any GrainCallHandler
+
     /// Kills a member's process. It is `nil` if no supervisor would restart the process.
     let killProcess: (@Sendable (String) -> Void)?
     let metricsPage: MetricsPage?
@@ -40,7 +39,7 @@ struct ClusterEndpoint: Sendable {
     func drain(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.StoppingMember> {
         let id = context.parameters.get("id")?.percentDecoded ?? ""
         do throws(OrchestraError) {
-            _ = try await silos.handle(SiloMessage.drain(silo: id).request(timeLeft: .seconds(5)))
+            _ = try await context.cluster.handler.handle(SiloMessage.drain(silo: id).request(timeLeft: .seconds(5)))
         } catch {
             // The silo continues to drain after the call times out.
             guard error.code == .deadlineExceeded else { throw error }

@@ -13,7 +13,7 @@ import ServiceLifecycle
 struct ConversationEndpoint: Sendable {
     /// The agents that hold conversations.
     let agents: [Agent]
-    let calls: WorkflowCalls
+
     let streams: ConcurrencyLimiter
     let admission: WorkflowAdmission
 
@@ -28,7 +28,7 @@ struct ConversationEndpoint: Sendable {
     func show(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.Transcript> {
         let id = try context.workflowID(isChange: false)
         let includesReasoning = try QueryParameters(request.uri.query, known: ["reasoning"]).flag("reasoning")
-        let calls = calls.from(context)
+        let calls = context.calls
         // The transcript of an unknown workflow is empty, but this query fails with `notFound`.
         _ = try await calls.status(of: id, timeout: admission.limits.callTimeout * 2)
         let (messages, usage, decisions) = try await calls.cluster.transcript(
@@ -60,7 +60,7 @@ struct ConversationEndpoint: Sendable {
         _ body: API.MessageRequest, request: Request, context: Routes.Context
     ) async throws -> EventReply<Events> {
         let id = try context.workflowID(isChange: true)
-        let calls = calls.from(context)
+        let calls = context.calls
         let attachments = (body.attachments ?? []).map(Attachment.init(requested:))
         context.audit?.note(["agent": body.agent])
         try admission.limits.check(largeInputSize: body.text.utf8.count)

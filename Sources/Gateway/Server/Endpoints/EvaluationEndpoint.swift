@@ -8,13 +8,11 @@ import OrchestraWorkflows
 
 /// The endpoints that start evaluations, return their reports, and export runs as fixtures.
 struct EvaluationEndpoint: Sendable {
-    let services: UserServices
+
     /// The application's agents.
     let agents: [Agent]
     /// The names of the task handlers, which include the scorers.
     let handlers: Set<String>
-
-    private var bodies: RequestBodies { services.bodies }
 
     func add(to routes: inout Routes) {
         routes.post(
@@ -34,17 +32,15 @@ struct EvaluationEndpoint: Sendable {
                 for: .manageWorkflows)
         ) { _, context in
             let id = try context.workflowID(isChange: false)
-            let cluster = services.calls.from(context).cluster
-            return try await bodies.admit(context) {
-                try await Reply(cluster.recordedRun(of: id))
-            }
+            let cluster = context.cluster
+            return try await Reply(cluster.recordedRun(of: id))
         }
     }
 
     private func start(_ body: API.EvaluationRequest, request: Request, context: Routes.Context) async throws
         -> Reply<API.Operation>
     {
-        let cluster = services.calls.cluster.acting(as: context.caller, in: context.principal.tenant)
+        let cluster = context.tenantCluster
         var evaluation = Evaluation(body)
         try evaluation.checkNames(among: agents, handlers: handlers)
         if evaluation.conversations == nil, evaluation.cases == nil {
@@ -53,25 +49,22 @@ struct EvaluationEndpoint: Sendable {
                 limit: body.last ?? Evaluation.defaultConversationCount)
         }
         context.audit?.note(["agent": evaluation.agent])
-        try await services.admission.checkQuota(
-            context.principal.tenant.key(Evaluation.name), size: 0, services.calls.from(context))
+
         return try await Reply(operation: cluster.evaluate(evaluation).id)
     }
 
     private func show(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.EvaluationStatus> {
         let id = try context.workflowID(isChange: false)
-        let evaluation = try services.calls.from(context).cluster.workflow(Evaluation.self, id: id)
-        return try await bodies.admit(context) {
-            let status = try await evaluation.status()
-            guard status.workflow == Evaluation.name else {
-                throw Problem(
-                    .notFound, code: "notFound", detail: "The workflow \"\(id.prefix(100))\" is not an evaluation.")
-            }
-            let output = try await services.calls.cluster.blobs(of: id).resolve(status.output ?? "null")
-            let results = API.EvaluationStatus.Results(
-                progress: try await evaluation.query("progress", as: Evaluation.Progress.self),
-                report: try MessageCoding.decode(EvaluationReport?.self, from: Bytes(output.utf8)))
-            return try Reply(API.EvaluationStatus(workflow: API.Workflow(summarizing: status), results: results))
+        let evaluation = try context.cluster.workflow(Evaluation.self, id: id)
+        let status = try await evaluation.status()
+        guard status.workflow == Evaluation.name else {
+            throw Problem(
+                .notFound, code: "notFound", detail: "The workflow \"\(id.prefix(100))\" is not an evaluation.")
         }
+        let output = try await context.cluster.blobs(of: id).resolve(status.output ?? "null")
+        let results = API.EvaluationStatus.Results(
+            progress: try await evaluation.query("progress", as: Evaluation.Progress.self),
+            report: try MessageCoding.decode(EvaluationReport?.self, from: Bytes(output.utf8)))
+        return try Reply(API.EvaluationStatus(workflow: API.Workflow(summarizing: status), results: results))
     }
 }

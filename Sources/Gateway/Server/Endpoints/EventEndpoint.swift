@@ -15,7 +15,6 @@ struct EventEndpoint: Sendable {
         static var events: [any APIEvent.Type] { [ClusterMembers.self, ClusterPlacement.self] }
     }
 
-    let calls: WorkflowCalls
     let reports: ClusterEndpoint
     /// Limits the number of concurrent streams.
     let streams: ConcurrencyLimiter
@@ -24,7 +23,7 @@ struct EventEndpoint: Sendable {
     /// workflow finishes.
     func workflow(_ request: Request, _ context: Routes.Context) async throws -> EventReply<WorkflowEvents> {
         let id = try context.workflowID(isChange: false)
-        let calls = calls.from(context)
+        let calls = context.calls
         // Fetch the first batch before the stream starts, so that an error can still set the HTTP status.
         let first = try await next(id, after: request.headers[.lastEventID], timeout: .zero, calls)
         // A browser reconnects whenever a stream ends, unless it receives 204.
@@ -32,7 +31,7 @@ struct EventEndpoint: Sendable {
         let response = try Response.events(streams, for: context.holder) { writer in
             var reply = first
             var last = request.headers[.lastEventID]
-            while context.isStillAdmitted {
+            while context.scope.isStillAdmitted {
                 for event in reply?.events ?? [] {
                     try await writer.send(event.name, id: event.id, event.data.jsonBytes)
                     last = event.id
@@ -76,12 +75,12 @@ struct EventEndpoint: Sendable {
                     // A report that fails is requested again in the next round, and the stream stays open.
                     guard let answer = try? await fetch(), answer.version != sentVersions[index] else { continue }
                     sentVersions[index] = answer.version
-                    guard context.isStillAdmitted else { return }
+                    guard context.scope.isStillAdmitted else { return }
                     try await writer.send(name, id: "\(sentVersions[0] ?? 0)-\(sentVersions[1] ?? 0)", answer.bytes)
                     pingAt = .now + Response.pingInterval
                 }
                 if pingAt < .now {
-                    guard context.isStillAdmitted else { return }
+                    guard context.scope.isStillAdmitted else { return }
                     try await writer.ping()
                     pingAt = .now + Response.pingInterval
                 }

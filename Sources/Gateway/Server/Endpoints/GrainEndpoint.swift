@@ -4,7 +4,7 @@ import OrchestraGrains
 
 /// The endpoints that send JSON commands and queries to the application's grains.
 struct GrainEndpoint: Sendable {
-    let handler: any GrainCallHandler
+
     /// The commands and queries of each grain type, by name.
     let methods: [GrainType: [String: GrainCallRequest.Kind]]
     let limits: GatewayLimits
@@ -31,12 +31,12 @@ struct GrainEndpoint: Sendable {
         let key = try request.idempotencyKey().map { key in
             context.caller.isRestricted ? WorkflowIdentity.id(forKey: key, of: context.caller) : key
         }
-        var call = GrainCallRequest(
+        let call = GrainCallRequest(
             requestID: key ?? GeneratedRequestID.make(for: limits.callTimeout * 2), grain: id, kind: kind,
             method: name, payload: (body.value ?? .object([])).jsonBytes[...], timeLeft: limits.callTimeout * 2)
-        call.caller = context.caller
+
         try limits.check(inputSize: call.payload.count)
-        return Reply(encoded: .json(.ok, text: try await handler.handle(call).payload))
+        return Reply(encoded: .json(.ok, text: try await context.cluster.handler.handle(call).payload))
     }
 
     private func grain(

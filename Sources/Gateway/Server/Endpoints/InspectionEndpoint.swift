@@ -14,9 +14,7 @@ struct InspectionEndpoint: Sendable {
     /// The maximum total size of the step inputs in a response, in bytes.
     private static let maximumInputBytes = 1 << 20
 
-    let services: UserServices
-
-    private var bodies: RequestBodies { services.bodies }
+    let limits: GatewayLimits
 
     func add(to routes: inout Routes) {
         routes.get(
@@ -70,25 +68,23 @@ struct InspectionEndpoint: Sendable {
             }
             filter.attributes[ConversationOverview.agentAttribute] = agent
         }
-        let cluster = services.calls.cluster.listing(for: context)
-        return try await bodies.admit(context) {
-            var rows: [API.ConversationSummary] = []
-            var cursor: String? = parameters.cursor
-            var searched: Int = 0
-            var isIncomplete: Bool = false
-            repeat {
-                let page = try await cluster.workflows(matching: filter, limit: limit, after: cursor)
-                for (workflow, summary) in zip(page.workflows, try await cluster.summaries(of: page.workflows)) {
-                    let fields = [summary?.firstMessage, workflow.owner, workflow.workflowID].compactMap(\.self)
-                    guard text.isEmpty || fields.contains(where: { $0.lowercased().contains(text) }) else { continue }
-                    rows.append(InspectionEndpoint.row(workflow, summary))
-                }
-                cursor = page.next
-                searched = searched + limit
-                isIncomplete = isIncomplete || page.isIncomplete
-            } while cursor != nil && rows.count < limit && searched < InspectionEndpoint.maximumSearched
-            return try Reply(API.ConversationList(conversations: rows, next: cursor, incomplete: isIncomplete))
-        }
+        let cluster = context.listingCluster
+        var rows: [API.ConversationSummary] = []
+        var cursor: String? = parameters.cursor
+        var searched: Int = 0
+        var isIncomplete: Bool = false
+        repeat {
+            let page = try await cluster.workflows(matching: filter, limit: limit, after: cursor)
+            for (workflow, summary) in zip(page.workflows, try await cluster.summaries(of: page.workflows)) {
+                let fields = [summary?.firstMessage, workflow.owner, workflow.workflowID].compactMap(\.self)
+                guard text.isEmpty || fields.contains(where: { $0.lowercased().contains(text) }) else { continue }
+                rows.append(InspectionEndpoint.row(workflow, summary))
+            }
+            cursor = page.next
+            searched = searched + limit
+            isIncomplete = isIncomplete || page.isIncomplete
+        } while cursor != nil && rows.count < limit && searched < InspectionEndpoint.maximumSearched
+        return try Reply(API.ConversationList(conversations: rows, next: cursor, incomplete: isIncomplete))
     }
 
     private static func row(_ workflow: WorkflowSnapshot, _ summary: ConversationOverview?) -> API.ConversationSummary {
@@ -102,10 +98,8 @@ struct InspectionEndpoint: Sendable {
 
     private func modelCalls(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.ModelCallList> {
         let id = try context.workflowID(isChange: false)
-        let cluster = services.calls.from(context).cluster
-        let transcript = try await bodies.admit(context) {
-            try await cluster.recordedTranscript(of: id, largeMessageBytes: 0)
-        }
+        let cluster = context.cluster
+        let transcript = try await cluster.recordedTranscript(of: id, largeMessageBytes: 0)
         let calls = transcript.calls.map { index, call, usage in
             API.ModelCallSummary(
                 index: index, agent: call.agent, model: call.model, startedAt: call.startedAt,
@@ -117,10 +111,10 @@ struct InspectionEndpoint: Sendable {
 
     private func modelCall(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.ModelCall> {
         let id = try context.workflowID(isChange: false)
-        let cluster = services.calls.from(context).cluster
-        let transcript = try await bodies.admit(context) {
-            try await cluster.recordedTranscript(of: id, largeMessageBytes: services.limits.maximumBodySize)
-        }
+        let cluster = context.cluster
+        // The transcript has the agent's instructions, which its owner may not read.
+        _ = try await context.calls.status(of: id, timeout: limits.callTimeout * 2, requiring: .manage)
+        let transcript = try await cluster.recordedTranscript(of: id, largeMessageBytes: limits.maximumBodySize)
         guard let index = Int(try context.pathParameter("index")), let exchange = transcript.exchange(at: index) else {
             throw Problem(
                 .notFound, code: "notFound", detail: "The conversation has no model request with this index.",
@@ -135,8 +129,8 @@ struct InspectionEndpoint: Sendable {
 
     private func inputs(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.WorkflowInputs> {
         let id = try context.workflowID(isChange: false)
-        let cluster = services.calls.from(context).cluster
-        let history = try await bodies.admit(context) { try await cluster.history(of: id) }
+        let cluster = context.cluster
+        let history = try await cluster.history(of: id)
         var steps: [String: String] = [:]
         var room: Int = InspectionEndpoint.maximumInputBytes
         for step in history.steps.reversed() where ![.entries, .event].contains(step.request.kind) {
@@ -148,7 +142,7 @@ struct InspectionEndpoint: Sendable {
     }
 
     private func statistics(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.Statistics> {
-        let minutes = try await bodies.admit(context) { try await services.calls.cluster.taskStatistics() }
+        let minutes = try await context.cluster.taskStatistics()
         let rows = minutes.map { start, minute in
             API.Statistics.Minute(
                 start: start, tasks: minute.tasks, failures: minute.failures,

@@ -8,10 +8,8 @@ import OrchestraWorkflows
 
 /// The endpoints that change and search the knowledge collections of the caller's tenant.
 struct KnowledgeEndpoint: Sendable {
-    let services: UserServices
-    let traces: TraceSource
 
-    private var bodies: RequestBodies { services.bodies }
+    let traces: TraceSource
 
     func add(to routes: inout Routes) {
         let collectionName = Endpoint.Parameter.text("name", "The collection's name.", pattern: "^[a-z0-9_-]{1,50}$")
@@ -26,7 +24,7 @@ struct KnowledgeEndpoint: Sendable {
                 "knowledge.list", summary: "Lists the knowledge collections.", for: .readWorkflows,
                 or: [.manageWorkflows])
         ) { _, context in
-            let collections = try await bodies.admit(context) { try await cluster(context).knowledgeCollections() }
+            let collections = try await context.tenantCluster.knowledgeCollections()
             return try Reply(
                 API.KnowledgeCollectionList(collections: collections.map(API.KnowledgeCollection.init(_:))))
         }
@@ -45,30 +43,24 @@ struct KnowledgeEndpoint: Sendable {
                 "remove", "Starts a workflow that removes a document or a folder.",
                 more: [.text("path", "The name of the document or the folder.", pattern: "[^/]")])
         ) { request, context in
-            try await bodies.admit(context) {
-                try await Reply(operation: collection(request, context).remove([context.pathParameter("path")]).id)
-            }
+            try await Reply(operation: collection(request, context).remove([context.pathParameter("path")]).id)
         }
         routes.post(
             "/v1/knowledge/{name}/reindex", change("reindex", "Starts a workflow that embeds a collection again.")
         ) { request, context in
-            try await bodies.admit(context) { try await Reply(operation: collection(request, context).reindex().id) }
+            try await Reply(operation: collection(request, context).reindex().id)
         }
         routes.delete("/v1/knowledge/{name}", change("delete", "Starts a workflow that deletes a collection.")) {
             request, context in
-            try await bodies.admit(context) { try await Reply(operation: collection(request, context).delete().id) }
+            try await Reply(operation: collection(request, context).delete().id)
         }
-    }
-
-    private func cluster(_ context: Routes.Context) -> OrchestraClient {
-        services.calls.cluster.acting(as: context.caller, in: context.principal.tenant)
     }
 
     /// Returns the collection in the request's path. Its workflows continue the request's trace, or begin a new one.
     private func collection(_ request: Request, _ context: Routes.Context) throws -> KnowledgeCollection {
         var random = SystemRandomNumberGenerator()
         let span = request.headers[.traceParent].flatMap(TraceParent.init) ?? traces.begin(using: &random)
-        return try cluster(context).traced(as: span.header).knowledge(context.pathParameter("name"))
+        return try context.tenantCluster.traced(as: span.header).knowledge(context.pathParameter("name"))
     }
 
     private func addDocuments(_ body: API.AddDocumentsRequest, request: Request, context: Routes.Context)

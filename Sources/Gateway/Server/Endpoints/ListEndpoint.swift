@@ -5,22 +5,19 @@ import OrchestraWorkflows
 
 /// The endpoints that list workflows, flow control queues and pending approval requests.
 struct ListEndpoint: Sendable {
-    let cluster: OrchestraClient
+
     let limits: GatewayLimits
-    let bodies: RequestBodies
 
     /// Handles `GET /v1/workflows`.
     func workflows(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.WorkflowList> {
         let parameters = try QueryParameters(
             request.uri.query, known: WorkflowFilter.parameterNames + ["limit", "after"])
         let filter = try WorkflowFilter { parameters[$0] }
-        let list = try await bodies.admit(context) {
-            try await cluster.listing(for: context).workflows(
-                matching: filter,
-                limit: parameters.number("limit", in: 1...1_000, default: 50),
-                after: parameters.cursor,
-                timeout: limits.callTimeout * 2)
-        }
+        let list = try await context.listingCluster.workflows(
+            matching: filter,
+            limit: parameters.number("limit", in: 1...1_000, default: 50),
+            after: parameters.cursor,
+            timeout: limits.callTimeout * 2)
         return try Reply(
             API.WorkflowList(
                 workflows: list.workflows.map(API.Workflow.init(summarizing:)), next: list.next,
@@ -30,11 +27,9 @@ struct ListEndpoint: Sendable {
     /// Handles `GET /v1/queues`.
     func queues(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.QueueList> {
         let parameters = try QueryParameters(request.uri.query, known: ["workflow", "limit", "after"])
-        let list = try await bodies.admit(context) {
-            try await cluster.listing(for: context).flowControlQueues(
-                of: parameters["workflow"], limit: parameters.number("limit", in: 1...1_000, default: 50),
-                after: parameters.cursor, timeout: limits.callTimeout * 2)
-        }
+        let list = try await context.listingCluster.flowControlQueues(
+            of: parameters["workflow"], limit: parameters.number("limit", in: 1...1_000, default: 50),
+            after: parameters.cursor, timeout: limits.callTimeout * 2)
         return try Reply(
             API.QueueList(queues: list.queues, next: list.next, incomplete: list.isIncomplete))
     }
@@ -43,9 +38,7 @@ struct ListEndpoint: Sendable {
     func queue(_ request: Request, _ context: Routes.Context) async throws -> Reply<FlowControlQueue> {
         let workflow = context.parameters.get("workflow")?.percentDecoded ?? ""
         let key = context.parameters.get("key")?.percentDecoded ?? ""
-        let queue = try await bodies.admit(context) {
-            try await cluster.listing(for: context).flowControlQueue(of: workflow, key: key)
-        }
+        let queue = try await context.listingCluster.flowControlQueue(of: workflow, key: key)
         guard let queue else {
             throw Problem(.notFound, code: "notFound", detail: "No workflow runs or waits under this key.")
         }
@@ -59,11 +52,9 @@ struct ListEndpoint: Sendable {
         let own = context.caller.groups
         let groups = context.caller.has(.anyGroup) ? asked : asked?.intersection(own) ?? own
         let limit = try parameters.number("limit", in: 1...1_000, default: 100)
-        let list = try await bodies.admit(context) {
-            try await cluster.listing(for: context).pendingApprovals(
-                forGroups: groups, limit: limit, after: parameters.cursor,
-                timeout: limits.callTimeout * 2)
-        }
+        let list = try await context.listingCluster.pendingApprovals(
+            forGroups: groups, limit: limit, after: parameters.cursor,
+            timeout: limits.callTimeout * 2)
         var reply = try Reply(list.requests.map(API.ApprovalRequest.init(_:)))
         if list.isIncomplete { reply.headers[.incomplete] = "true" }
         if let next = list.next {
@@ -78,14 +69,4 @@ struct ListEndpoint: Sendable {
 extension QueryParameters {
     /// The pagination cursor that the previous page returned.
     var cursor: String? { self["after"].flatMap { $0.isEmpty ? nil : $0 } }
-}
-
-extension OrchestraClient {
-    /// Returns a client whose lists contain only what a request's caller may read.
-    func listing(for context: Routes.Context) -> OrchestraClient {
-        var cluster = self
-        cluster.tenant = context.principal.readableTenant
-        if !context.caller.has(.read), !context.caller.has(.manage) { cluster.listedOwner = context.caller.ownerID }
-        return cluster
-    }
 }

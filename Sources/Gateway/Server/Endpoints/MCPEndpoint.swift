@@ -27,7 +27,7 @@ struct MCPEndpoint: Sendable {
     private static let maximumIDSize = 1_000
 
     private let tools: [MCPTool]
-    private let calls: WorkflowCalls
+
     /// Limits the number of tool calls in progress.
     private let streams: ConcurrencyLimiter
     private let limits: GatewayLimits
@@ -35,11 +35,11 @@ struct MCPEndpoint: Sendable {
     private let version: String
 
     init(
-        admission: WorkflowAdmission, calls: WorkflowCalls, streams: ConcurrencyLimiter,
+        admission: WorkflowAdmission, streams: ConcurrencyLimiter,
         bodies: RequestBodies, version: String
     ) {
         tools = MCPTool.all(admission.agents, admission.workflows)
-        self.calls = calls
+
         self.streams = streams
         self.limits = admission.limits
         self.bodies = bodies
@@ -179,11 +179,13 @@ struct MCPEndpoint: Sendable {
     ) async throws -> Response {
         let workflowID = try context.principal.key(UUID().uuidString.lowercased(), isChange: true)
         context.audit?.note(workflow: workflowID, ["tool": tool])
-        let calls = calls.from(context)
+        let calls = context.calls
         let size = start.input.text.utf8.count
         // Closing the connection is how clients cancel.
         // If the cancellation fails, the workflow finishes, as it would have without one.
-        @Sendable func abandon() async { _ = try? await calls.cancel(workflowID, timeout: .seconds(5)) }
+        @Sendable func abandon() async {
+            _ = try? await WorkflowCalls(cluster: context.scope.cleanup).cancel(workflowID, timeout: .seconds(5))
+        }
         guard request.headers[.accept]?.contains("text/event-stream") == true else {
             let toolResult = try await context.waitForResult(to: request, streams, inputSize: size) {
                 let result = await result(of: start, workflowID, calls)

@@ -6,7 +6,7 @@ import OrchestraKnowledge
 
 /// The endpoints that list and change the memories of the caller, of an agent and of the tenant.
 struct MemoryEndpoint: Sendable {
-    let services: UserServices
+
     /// The names of the application's agents.
     let agents: Set<String>
 
@@ -32,8 +32,7 @@ struct MemoryEndpoint: Sendable {
             Endpoint("\(name).\(action)", summary: summary, for: permission, parameters: parameters, status: status)
         }
         @Sendable func memories(_ context: Routes.Context) throws -> MemoryCollection {
-            let cluster = services.calls.cluster.acting(as: context.caller, in: context.principal.tenant)
-            return try cluster.memories(of: scope(context))
+            try context.tenantCluster.memories(of: scope(context))
         }
         let all = RouterPath("\(prefix)/memories")
         let one = RouterPath("\(prefix)/memories/{id}")
@@ -65,14 +64,14 @@ struct MemoryEndpoint: Sendable {
         }
         routes.delete(one, endpoint("forget", summary: "Deletes one of \(owner) memories.", status: .noContent)) {
             _, context in
-            try await services.bodies.admit(context) { try await memories(context).delete(context.pathParameter("id")) }
+            try await memories(context).delete(context.pathParameter("id"))
             return NoContent()
         }
         routes.delete(all, endpoint("forgetAll", summary: "Deletes all of \(owner) memories.", status: .noContent)) {
             request, context in
             // A client that means to delete one memory with a parameter must not delete all of them.
             _ = try QueryParameters(request.uri.query, known: [])
-            try await services.bodies.admit(context) { try await memories(context).deleteAll() }
+            try await memories(context).deleteAll()
             return NoContent()
         }
     }
@@ -88,7 +87,7 @@ struct MemoryEndpoint: Sendable {
             }
             return (Timestamp(millisecondsSinceEpoch: time), String(match.2))
         }
-        let page = try await services.bodies.admit(context) { try await memories.list(limit: limit, before: last) }
+        let page = try await memories.list(limit: limit, before: last)
         let next = page.count == limit ? page.last.map { "\($0.createdAt.millisecondsSinceEpoch).\($0.id)" } : nil
         return API.MemoryList(memories: page.map(API.Memory.init(_:)), next: next)
     }

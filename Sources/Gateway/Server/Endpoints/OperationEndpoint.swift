@@ -7,10 +7,8 @@ import OrchestraWorkflows
 
 /// The endpoints that delete data and start batch operations.
 struct OperationEndpoint: Sendable {
-    let services: UserServices
+    let limits: GatewayLimits
     let accepted: RecentlyAccepted
-
-    private var bodies: RequestBodies { services.bodies }
 
     func add(to routes: inout Routes) {
         for (path, name) in [("workflows", "workflow"), ("conversations", "conversation")] {
@@ -34,9 +32,7 @@ struct OperationEndpoint: Sendable {
         }
         routes.delete("/v1/users/{user}", deletion("user", summary: "Starts a workflow that deletes a user's data.")) {
             _, context in
-            try await bodies.admit(context) {
-                try await Reply(operation: cluster(context).deleteUser(context.pathParameter("user")).id)
-            }
+            try await Reply(operation: context.tenantCluster.deleteUser(context.pathParameter("user")).id)
         }
         let tenantName = Endpoint.Parameter.text("name", "The tenant's name.", pattern: "^[a-z0-9-]{1,40}$")
         routes.delete(
@@ -56,27 +52,21 @@ struct OperationEndpoint: Sendable {
                     .notFound, code: "notFound", detail: "There is no such tenant.",
                     nextStep: "Use a key of that tenant, or one with cluster:operate.")
             }
-            let cluster = services.calls.cluster.acting(as: context.caller, in: tenant)
-            return try await bodies.admit(context) { try await Reply(operation: cluster.deleteTenant(tenant.name).id) }
+            let cluster = context.client(in: tenant)
+            return try await Reply(operation: cluster.deleteTenant(tenant.name).id)
         }
-    }
-
-    private func cluster(_ context: Routes.Context) -> OrchestraClient {
-        services.calls.cluster.acting(as: context.caller, in: context.principal.tenant)
     }
 
     private func delete(isConversation: Bool, _ context: Routes.Context) async throws -> NoContent {
         let id = try context.workflowID(isChange: true)
-        let calls = services.calls.from(context)
-        let timeout = services.limits.callTimeout
-        try await bodies.admit(context) {
-            // The query makes the owner process a start event that was accepted only a moment ago.
-            let found = try await calls.status(
-                of: id, timeout: timeout, after: accepted.position(of: id), isForChange: true)
-            if isConversation { try found.requireConversation() }
-            _ = try await calls.send(DeleteWorkflow(), to: id, timeout: timeout * 2)
-            accepted.forget(id)
-        }
+        let calls = context.calls
+        let timeout = limits.callTimeout
+        // The query makes the owner process a start event that was accepted only a moment ago.
+        let found = try await calls.status(
+            of: id, timeout: timeout, after: accepted.position(of: id), requiring: .change)
+        if isConversation { try found.requireConversation() }
+        _ = try await calls.send(DeleteWorkflow(), to: id, timeout: timeout * 2)
+        accepted.forget(id)
         return NoContent()
     }
 
@@ -93,10 +83,10 @@ struct OperationEndpoint: Sendable {
         let filter = try WorkflowFilter(body.filter)
         context.audit?.note(["action": body.action.rawValue, "filter": body.filter.json.jsonText])
         guard body.dryRun == true else {
-            let id = try await cluster(context).startBatch(action, on: filter).id
+            let id = try await context.tenantCluster.startBatch(action, on: filter).id
             return try Reply(API.Batch(workflowId: id), started: id)
         }
-        return try await Reply(API.Batch(matched: cluster(context).countWorkflows(matching: filter)))
+        return try await Reply(API.Batch(matched: context.tenantCluster.countWorkflows(matching: filter)))
     }
 }
 

@@ -13,7 +13,6 @@ struct SessionEndpoint: Sendable {
     let waits: ConcurrencyLimiter
     let webhooks: WebhookPolicy
 
-    private var cluster: OrchestraClient { services.calls.cluster }
     private var bodies: RequestBodies { services.bodies }
 
     func add(to routes: inout Routes) {
@@ -37,11 +36,12 @@ struct SessionEndpoint: Sendable {
 
     private func addShared(to routes: inout Routes, prefix: String, name: String, owner: String) {
         func endpoint(
-            _ action: String, summary: String, parameters: [Endpoint.Parameter] = [], status: HTTPResponse.Status = .ok
+            _ action: String, summary: String, lifetime: Endpoint.Lifetime = .short,
+            parameters: [Endpoint.Parameter] = [], status: HTTPResponse.Status = .ok
         ) -> Endpoint {
             Endpoint(
                 "\(name).\(action)", summary: summary, for: .runWorkflows, or: [.readWorkflows, .manageWorkflows],
-                parameters: parameters, status: status)
+                lifetime: lifetime, parameters: parameters, status: status)
         }
         func path(_ rest: String) -> RouterPath { RouterPath(prefix + rest) }
         let page: [Endpoint.Parameter] = [
@@ -53,7 +53,8 @@ struct SessionEndpoint: Sendable {
         routes.get(
             path("/notifications"),
             endpoint(
-                "notifications", summary: "Lists \(owner) notifications, oldest first.", parameters: page + [wait]),
+                "notifications", summary: "Lists \(owner) notifications, oldest first.", lifetime: .longPoll,
+                parameters: page + [wait]),
             handler: notifications)
         routes.post(
             path("/notifications/read"),
@@ -93,7 +94,7 @@ struct SessionEndpoint: Sendable {
     // MARK: The session and its inbox
 
     private func show(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.Session> {
-        try await bodies.admit(context) { try await Reply(session(context).describe()) }
+        try await Reply(session(context).describe())
     }
 
     private func notifications(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.Inbox> {
@@ -107,7 +108,7 @@ struct SessionEndpoint: Sendable {
             page = try await cancelWhenGracefulShutdown {
                 try await session.notifications(after: after, limit: limit, waitingUpTo: wait)
             }
-            guard context.isStillAdmitted else { throw Access.unauthorized("The credential is no longer valid.") }
+            try context.scope.checkAdmission()
         } else {
             page = try await bodies.admit(context) { try await session.notifications(after: after, limit: limit) }
         }
@@ -131,14 +132,15 @@ struct SessionEndpoint: Sendable {
     }
 
     private func unlink(_ request: Request, _ context: Routes.Context) async throws -> NoContent {
-        try await bodies.admit(context) { try await session(context).unlink(context.decoded("identity")) }
+        try await session(context).unlink(context.decoded("identity"))
         return NoContent()
     }
 
     private func revoke(
         _ body: API.Empty, request: Request, context: Routes.Context
     ) async throws -> Reply<API.Revocation> {
-        let counts = try await cluster.revokeGrants(of: context.decoded("user"), in: context.principal.tenant)
+        let counts = try await context.cluster.asApplication.revokeGrants(
+            of: context.decoded("user"), in: context.principal.tenant)
         return try Reply(API.Revocation(subscriptions: counts.subscriptions, identities: counts.identities))
     }
 
@@ -147,7 +149,7 @@ struct SessionEndpoint: Sendable {
     private func subscriptions(
         _ request: Request, _ context: Routes.Context
     ) async throws -> Reply<API.SubscriptionList> {
-        let described = try await bodies.admit(context) { try await session(context).describe() }
+        let described = try await session(context).describe()
         return try Reply(API.SubscriptionList(subscriptions: described.subscriptions))
     }
 
@@ -158,13 +160,12 @@ struct SessionEndpoint: Sendable {
         let id = "sub_" + WorkflowIdentity.id(forKey: key, of: context.caller).prefix(24)
         if let url = body.url { try webhooks.check(url) }
         context.audit?.note(["subscription": id])
-        try await checkQuota(context)
         let subscription = try await session(context).subscribe(to: body.topics, url: body.url, id: id, replaces: false)
         return try Reply(API.Subscription(revealingSecretOf: subscription))
     }
 
     private func unsubscribe(_ request: Request, _ context: Routes.Context) async throws -> NoContent {
-        try await bodies.admit(context) { try await session(context).unsubscribe(id: context.decoded("id")) }
+        try await session(context).unsubscribe(id: context.decoded("id"))
         return NoContent()
     }
 
@@ -186,10 +187,8 @@ struct SessionEndpoint: Sendable {
 
     private func deliveries(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.DeliveryList> {
         let (after, limit) = try SessionEndpoint.range(QueryParameters(request.uri.query, known: ["after", "limit"]))
-        let (deliveries, page) = try await bodies.admit(context) {
-            // Each delivery costs a query, so a page has at most 100.
+        let (deliveries, page) =  // Each delivery costs a query, so a page has at most 100.
             try await session(context).deliveries(of: context.decoded("id"), after: after, limit: min(limit, 100))
-        }
         return try Reply(
             API.DeliveryList(
                 deliveries: deliveries, cursor: page.cursor, hasMore: page.hasMore, missed: page.missedCount))
@@ -212,12 +211,12 @@ struct SessionEndpoint: Sendable {
     /// Rejects a request that adds state if its tenant is over the storage quota.
     private func checkQuota(_ context: Routes.Context) async throws {
         try await services.admission.checkQuota(
-            context.principal.tenant.key("subscriptions"), size: 4 << 10, services.calls.from(context))
+            context.principal.tenant.key("subscriptions"), size: 4 << 10, context.calls)
     }
 
     private func session(_ context: Routes.Context) throws -> UserSession {
         let group = context.parameters.get("group") == nil ? nil : try context.decoded("group")
-        return try UserSession(of: context.caller, group: group, cluster: cluster)
+        return try UserSession(group: group, cluster: context.cluster)
     }
 
     private static func range(_ parameters: QueryParameters) throws(Problem) -> (after: Int, limit: Int) {

@@ -8,7 +8,6 @@ import ServiceLifecycle
 /// The endpoints that return a workflow's status, optionally as a long poll, and that cancel a workflow.
 struct StatusEndpoint: Sendable {
     let limits: GatewayLimits
-    let calls: WorkflowCalls
     let accepted: RecentlyAccepted
     let bodies: RequestBodies
     let waits: ConcurrencyLimiter
@@ -16,15 +15,14 @@ struct StatusEndpoint: Sendable {
     func show(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.Workflow> {
         let workflowID = try context.workflowID(isChange: false)
         let wait = try WaitParameter.read(query: request.uri.query, maximum: limits.maximumWait)
-        let endpoint = from(context)
-        let document = try await endpoint.status(of: workflowID, wait: wait, for: context.holder)
+        let document = try await status(of: workflowID, wait: wait, context)
         // Most documents refer to no blob, and are forwarded without being parsed.
         guard !BlobID.all(in: document).isEmpty else { return Reply(encoded: .json(.ok, text: document)) }
         // The document is edited as untyped JSON, so that the fields of a newer silo are preserved.
         let workflow = try JSONValue(parsing: document)
         guard let result = workflow["result"], let output = result["output"], let reference = BlobReference(output.text)
         else { return Reply(encoded: .json(.ok, text: document)) }
-        let blobs = endpoint.calls.cluster.blobs(of: workflowID)
+        let blobs = context.cluster.blobs(of: workflowID)
         let size = try await blobs.info(of: reference.id).size
         let response = try await bodies.largeResponse(size: size, contentType: "application/json", context) {
             let text = String(decoding: try await blobs.read(reference.id), as: UTF8.self)
@@ -39,22 +37,17 @@ struct StatusEndpoint: Sendable {
     }
 
     func cancel(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.Workflow> {
-        try await Reply(from(context).cancel(context.workflowID(isChange: true), by: context.principal))
-    }
-
-    private func from(_ context: Routes.Context) -> StatusEndpoint {
-        StatusEndpoint(limits: limits, calls: calls.from(context), accepted: accepted, bodies: bodies, waits: waits)
+        try await Reply(cancel(context.workflowID(isChange: true), by: context.principal, context.calls))
     }
 
     /// Returns a workflow's status. With `wait`, it first waits up to that long for the workflow to finish.
-    private func status(of workflowID: String, wait: Duration?, for holder: ConcurrencyLimiter.Holder) async throws
-        -> [UInt8]
-    {
+    private func status(of workflowID: String, wait: Duration?, _ context: Routes.Context) async throws -> [UInt8] {
+        let holder = context.holder
         let position = accepted.position(of: workflowID)
         if let wait, wait > .zero, waits.acquire(for: holder) {
             defer { waits.release(for: holder) }
             do throws(OrchestraError) {
-                return try await show(workflowID, position, timeout: wait, untilFinished: true)
+                return try await show(workflowID, position, calls: context.calls, timeout: wait, untilFinished: true)
             } catch {
                 // After any other error, the workflow is still running or its owner is unavailable. Query it again
                 // below.
@@ -62,10 +55,11 @@ struct StatusEndpoint: Sendable {
             }
         }
         do throws(OrchestraError) {
-            return try await show(workflowID, position, timeout: limits.callTimeout)
+            return try await show(workflowID, position, calls: context.calls, timeout: limits.callTimeout)
         } catch {
             // The owner processes the start event before it responds, so `notFound` is reliable.
             if error.code == .notFound { throw Problem(unknown(workflowID)) }
+            if error.code == .unauthorized { throw error }
             guard position == nil else {
                 return API.Workflow(id: workflowID, status: .accepted).json.jsonBytes
             }
@@ -75,7 +69,7 @@ struct StatusEndpoint: Sendable {
 
     /// Fetches a workflow's JSON document. A long poll ends when the gateway shuts down.
     private func show(
-        _ workflowID: String, _ position: GrainCallRequest.Position?, timeout timeLeft: Duration,
+        _ workflowID: String, _ position: GrainCallRequest.Position?, calls: WorkflowCalls, timeout timeLeft: Duration,
         untilFinished: Bool = false
     ) async throws(OrchestraError) -> [UInt8] {
         @Sendable func fetch() async throws -> [UInt8] {
@@ -100,11 +94,14 @@ struct StatusEndpoint: Sendable {
     }
 
     /// Cancels a running workflow. A finished workflow is not changed, so the request is idempotent.
-    private func cancel(_ workflowID: String, by principal: Principal) async throws -> API.Workflow {
+    private func cancel(_ workflowID: String, by principal: Principal, _ calls: WorkflowCalls) async throws
+        -> API.Workflow
+    {
         do throws(OrchestraError) {
             // The query makes the owner process a start event that was accepted only a moment ago.
             let status = try await calls.status(
-                of: workflowID, timeout: limits.callTimeout, after: accepted.position(of: workflowID), isForChange: true
+                of: workflowID, timeout: limits.callTimeout, after: accepted.position(of: workflowID),
+                requiring: .change
             )
             if status.isFinished { return principal.shown(status) }
             let snapshot = try await calls.cancel(

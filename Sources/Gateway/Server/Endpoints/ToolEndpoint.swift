@@ -7,10 +7,8 @@ import OrchestraModels
 
 /// The endpoints that list, pause and resume the agents' tools.
 struct ToolEndpoint: Sendable {
-    let services: UserServices
-    let agents: [Agent]
 
-    private var cluster: OrchestraClient { services.calls.cluster }
+    let agents: [Agent]
 
     func add(to routes: inout Routes) {
         routes.get(
@@ -26,7 +24,7 @@ struct ToolEndpoint: Sendable {
                 "tool.pause", summary: "Pauses a tool for the whole cluster. Its calls wait until it is resumed.",
                 for: .operateCluster, parameters: [name], status: .noContent)
         ) { (body: API.PauseRequest, _, context) in
-            try await cluster.pauseTool(context.pathParameter("name"), reason: body.reason)
+            try await context.cluster.pauseTool(context.pathParameter("name"), reason: body.reason)
             return NoContent()
         }
         routes.post(
@@ -35,13 +33,13 @@ struct ToolEndpoint: Sendable {
                 "tool.resume", summary: "Resumes a paused tool.", for: .operateCluster, parameters: [name],
                 status: .noContent)
         ) { (_: API.Empty, _, context) in
-            try await cluster.resumeTool(context.pathParameter("name"))
+            try await context.cluster.resumeTool(context.pathParameter("name"))
             return NoContent()
         }
     }
 
     private func list(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.ToolList> {
-        let pauses = try await services.bodies.admit(context) { try await cluster.pausedTools() }
+        let pauses = try await context.cluster.pausedTools()
         let described = agents.filter(\.hasInstructions).map { agent in
             let tools = agent.ownTools.map {
                 API.ToolList.Tool(name: $0.name, description: $0.description, parameters: $0.parameters)

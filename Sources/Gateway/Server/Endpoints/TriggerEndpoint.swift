@@ -20,7 +20,8 @@ struct TriggerEndpoint: Sendable {
     let limits: GatewayLimits
     let admission: WorkflowAdmission
     let sink: any StartEventSink
-    let calls: WorkflowCalls
+    /// Finds out whether an id is in use, also if the workflow belongs to another user.
+    let system: WorkflowCalls
     let ids: WorkflowIDSource
     let accepted: RecentlyAccepted
     let traces: TraceSource
@@ -53,8 +54,10 @@ struct TriggerEndpoint: Sendable {
         if earlier == .sameBody { return try accept(event.workflowId, isReplay: true) }
 
         try await admission.checkQuota(
-            workflowID, size: event.input.utf8.count, isSchedule: event.workflow == Schedule.name, calls.from(context))
-        event.input = try await calls.offload(input: input, of: trigger.workflow, id: workflowID).text
+            workflowID, size: event.input.utf8.count, isSchedule: event.workflow == Schedule.name, context.calls)
+        event.input = try await context.calls.offload(input: input, of: trigger.workflow, id: workflowID).text
+        // The event passes no silo's gate, and the calls above may have waited.
+        try context.scope.checkAdmission()
         let position = try await append(event)
         if isChosen, earlier != .ownerUnreachable {
             try await verifyStartWasApplied(event, at: position, caller: context.caller)
@@ -109,7 +112,7 @@ struct TriggerEndpoint: Sendable {
     private func earlier(_ event: WorkflowStartEvent, _ caller: Caller) async throws -> Earlier {
         let known: WorkflowSnapshot
         do throws(OrchestraError) {
-            known = try await calls.status(of: event.workflowId, timeout: limits.keyCheckTimeout)
+            known = try await system.status(of: event.workflowId, timeout: limits.keyCheckTimeout)
         } catch {
             return error.code == .notFound ? .none : .ownerUnreachable
         }
@@ -124,7 +127,7 @@ struct TriggerEndpoint: Sendable {
         _ event: WorkflowStartEvent, at position: GrainCallRequest.Position, caller: Caller
     ) async throws {
         do {
-            let status = try await calls.status(
+            let status = try await system.status(
                 of: event.workflowId, timeout: limits.keyCheckTimeout, after: position)
             try compare(status, with: event, caller: caller)
         } catch let error as OrchestraError where error.code == .notFound {

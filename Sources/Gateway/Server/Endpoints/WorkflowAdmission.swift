@@ -5,8 +5,8 @@ import OrchestraGrains
 import OrchestraModels
 import OrchestraWorkflows
 
-/// Decides which workflows callers may start, and with which input. Start requests, forks, schedules and MCP calls
-/// share these rules.
+/// Checks a workflow's name and input before a gateway sends them to a silo. The silo applies the same rules, but a
+/// gateway also accepts starts while the silos are unreachable, and only it can read an input that goes into a blob.
 struct WorkflowAdmission: Sendable {
     /// The quota check is advisory, so it must not delay a start for long while silos are unavailable.
     private static let quotaTimeout = Duration.milliseconds(500)
@@ -21,7 +21,15 @@ struct WorkflowAdmission: Sendable {
     let workflows: [WorkflowFunction]
     /// The agents that hold conversations.
     let agents: [Agent]
+    let publicAgents: PublicAgents
     let limits: GatewayLimits
+
+    init(workflows: [WorkflowFunction], agents: [Agent], limits: GatewayLimits) {
+        self.workflows = workflows
+        self.agents = agents
+        publicAgents = PublicAgents(agents: agents)
+        self.limits = limits
+    }
 
     /// Checks a caller's input for a workflow.
     ///
@@ -42,36 +50,13 @@ struct WorkflowAdmission: Sendable {
         do throws(OrchestraError) {
             try WorkflowAdmission.checkHistory(of: name, input)
             try workflow.check(input, among: find)
-            try checkAgent(of: workflow, input)
+            try publicAgents.check(input, of: workflow, among: find)
         } catch {
             throw Problem(
                 .unprocessableContent, code: "invalidArgument",
                 detail: "The input is not valid for \"\(workflow.name)\": \(error.message)",
                 nextStep: error.code == .notFound ? error.nextStep : "See its schema at /v1/workflow-definitions.")
         }
-    }
-
-    /// Checks that a user may run an existing workflow's input again, by a fork or a reset.
-    ///
-    /// - Returns: The workflow's name.
-    /// - Throws: ``OrchestraError`` with `forbidden` if the user could not have started the workflow.
-    func checkRepetition(of id: String, _ calls: WorkflowCalls) async throws(OrchestraError) -> String {
-        let name = try await calls.status(of: id, timeout: limits.callTimeout).workflow
-        // The silo rejects workflows that are not public, but only gateways know which agents are activities.
-        guard calls.caller.isDirect, let workflow = find(name),
-            let input = try await calls.cluster.grain(WorkflowGrain.self, key: id).currentInput(
-                timeout: limits.callTimeout)
-        else { return name }
-        let text =
-            WorkflowAdmission.namesAgent(name) ? try await calls.cluster.blobs(of: id).resolve(input.text) : input.text
-        do {
-            try checkAgent(of: workflow, Payload(text: text, isJSON: input.isJSON))
-        } catch {
-            throw OrchestraError(
-                .forbidden, "The workflow \"\(id)\" cannot be run again on its own. \(error.message)",
-                nextStep: "Fork or reset the workflow that runs it.")
-        }
-        return name
     }
 
     /// Rejects a conversation with too many messages before they are decoded, also inside a schedule.
@@ -88,39 +73,7 @@ struct WorkflowAdmission: Sendable {
         }
     }
 
-    private static func namesAgent(_ workflow: String) -> Bool {
-        [Conversation.name, ToolUse.name, Schedule.name].contains(workflow)
-    }
-
     private func find(_ name: String) -> WorkflowFunction? { workflows.first { $0.name == name } }
-
-    /// Prevents callers from running an activity directly. Workflows run activities after their own checks and
-    /// approvals.
-    private func checkAgent(of workflow: WorkflowFunction, _ input: Payload) throws(OrchestraError) {
-        guard WorkflowAdmission.namesAgent(workflow.name) else { return }
-        switch try workflow.decode(input) {
-        case let conversation as Conversation: _ = try agent(named: conversation.agent)
-        case let use as ToolUse:
-            guard try agent(named: use.agent).publicTools.contains(where: { $0.name == use.tool }) else {
-                throw OrchestraError(.notFound, "The agent has no public tool \"\(use.tool.prefix(100))\".")
-            }
-        case let schedule as Schedule:
-            guard let scheduled = find(schedule.workflow) else { return }
-            try checkAgent(of: scheduled, Payload(schedule.input ?? [:]))
-        default: break
-        }
-    }
-
-    func agent(named name: String) throws(OrchestraError) -> Agent {
-        guard let agent = agents.first(where: { $0.name == name }) else {
-            throw OrchestraError(
-                .notFound, "No agent that holds conversations is named \"\(name.prefix(100))\".",
-                nextStep: agents.isEmpty
-                    ? "Define an agent, for example in agents/helper.yaml, and restart the cluster."
-                    : "Use one of: \(agents.map(\.name).joined(separator: ", ")).")
-        }
-        return agent
-    }
 
     /// Rejects work early if its tenant is over a quota. The silo enforces the quotas again when the work arrives.
     ///
@@ -132,7 +85,7 @@ struct WorkflowAdmission: Sendable {
         async throws(OrchestraError)
     {
         let tenant = Tenant(owning: id)
-        guard tenant != .none, calls.caller.isDirect else { return }
+        guard tenant != .none, calls.cluster.caller.authority == .user else { return }
         let timeout = WorkflowAdmission.quotaTimeout
         do throws(OrchestraError) {
             _ = try await calls.cluster.grain(WorkflowGrain.self, key: id).query(

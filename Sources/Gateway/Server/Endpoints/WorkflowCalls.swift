@@ -5,13 +5,6 @@ import OrchestraWorkflows
 /// The queries and commands that a gateway sends to the silo that owns a workflow.
 struct WorkflowCalls: Sendable {
     let cluster: OrchestraClient
-    /// The identity that the calls carry.
-    var caller = Caller.anonymous
-
-    /// Returns calls that carry the identity of a request's sender, so that workflows can check what that user may do.
-    func from(_ context: Routes.Context) -> WorkflowCalls {
-        WorkflowCalls(cluster: cluster.acting(as: context.caller, in: nil), caller: context.caller)
-    }
 
     /// Returns a workflow's input in the form that a start event or command can carry.
     func offload(input: Payload, of workflow: String, id: String) async throws(OrchestraError) -> Payload {
@@ -24,21 +17,19 @@ struct WorkflowCalls: Sendable {
     ///   - workflowID: The workflow's key in the cluster.
     ///   - timeLeft: The timeout of the query.
     ///   - after: A log position that the owner must reach before it responds.
-    ///   - isForChange: Whether the query fails unless the caller may change the workflow.
+    ///   - right: The right that the caller needs. By default, it is enough to read the workflow.
     /// - Throws: ``OrchestraError`` with `notFound` for an unknown workflow, or with a code such as `unavailable` or
     ///   `deadlineExceeded` if the owner does not respond.
     func status(
         of workflowID: String, timeout timeLeft: Duration, after: GrainCallRequest.Position? = nil,
-        isForChange: Bool = false
+        requiring right: WorkflowRight = .read
     ) async throws(OrchestraError) -> WorkflowSnapshot {
-        var query = GetStatus()
-        query.isForChange = isForChange
-        return try await self.query(query, of: workflowID, timeout: timeLeft, after)
+        try await query(GetStatus(requiring: right), of: workflowID, timeout: timeLeft, after)
     }
 
     /// Waits for a workflow to finish, and returns its final status.
     ///
-    /// - Throws: The errors of ``status(of:timeout:after:isForChange:)``, including `deadlineExceeded` if the workflow
+    /// - Throws: The errors of ``status(of:timeout:after:requiring:)``, including `deadlineExceeded` if the workflow
     ///   is still running after the timeout.
     func end(of workflowID: String, timeout timeLeft: Duration) async throws(OrchestraError) -> WorkflowSnapshot {
         try await query(GetStatus(untilFinished: true), of: workflowID, timeout: timeLeft, nil)
@@ -51,7 +42,7 @@ struct WorkflowCalls: Sendable {
     ///   - timeLeft: The timeout of the query.
     ///   - untilFinished: Whether to wait for the workflow to finish.
     ///   - after: A log position that the owner must reach before it responds.
-    /// - Throws: The errors of ``status(of:timeout:after:isForChange:)``.
+    /// - Throws: The errors of ``status(of:timeout:after:requiring:)``.
     func document(
         of workflowID: String, timeout timeLeft: Duration, untilFinished: Bool = false,
         after: GrainCallRequest.Position?

@@ -28,7 +28,7 @@ public struct GatewayContext: Sendable {
 
     /// A client for the extension's own grains. It has no identity and reaches every tenant, so never pass it a key
     /// that a user has chosen. To act for a user, use a ``GatewayUser``.
-    public var cluster: OrchestraClient { services.calls.cluster }
+    public var cluster: OrchestraClient { services.system }
 
     /// The names of the agents that hold conversations.
     public var agents: [String] { services.admission.agents.map(\.name) }

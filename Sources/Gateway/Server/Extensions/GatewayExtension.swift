@@ -55,7 +55,7 @@ extension GatewayExtension {
 
 extension Application {
     /// The built-in feature that all gateway extensions need.
-    package static let gatewayExtensionSupport = Application(internalGrains: [ServiceLease.self, WebhookReceipt.self])
+    package static let gatewayExtensionSupport = Application(builtInGrains: [ServiceLease.self, WebhookReceipt.self])
 
     private struct ExtensionComponent: ApplicationComponent {
         var type: any GatewayExtension.Type
@@ -68,7 +68,7 @@ extension Application {
     public func addingGatewayExtensions(_ types: [any GatewayExtension.Type]) -> Application {
         var application = self
         application.components += types.map(ExtensionComponent.init)
-        application.internalGrains += types.flatMap { $0.grains }
+        application.extensionGrains += types.flatMap { $0.grains }
         return application
     }
 

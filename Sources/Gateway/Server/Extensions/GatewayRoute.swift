@@ -50,13 +50,13 @@ public struct GatewayRoute: Sendable {
         _ method: Method, _ path: String, summary: String, scope: AccessScope,
         handler: @escaping @Sendable (GatewayRequest) async throws -> GatewayResponse
     ) {
-        var endpoint = Endpoint("", summary: summary, for: scope)
+        var endpoint = Endpoint("", summary: summary, for: scope, lifetime: .stream)
         endpoint.responseContents = [.binary]
         if method != .get, method != .delete { endpoint.requestBody = .binary }
         self.init(method, path: path, endpoint: endpoint) { request, context, gateway in
             let bodies = gateway.services.bodies
             return try await bodies.receive(request, context: context, upTo: bodies.limits.maximumInputSize) { body in
-                let user = GatewayUser(context.principal, gateway.services, rateName: nil)
+                let user = GatewayUser(context.scope, gateway.services, rateName: nil)
                 return try await handler(GatewayRequest(request, context, body: Array(buffer: body), user: user))
                     .response
             }

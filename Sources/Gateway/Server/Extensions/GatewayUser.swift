@@ -7,7 +7,8 @@ public import OrchestraWorkflows
 
 /// The parts of a gateway that act for users.
 struct UserServices: Sendable {
-    let calls: WorkflowCalls
+    /// The gateway's own client, to which no access policy applies.
+    let system: OrchestraClient
     let admission: WorkflowAdmission
     let access: Access
     let bodies: RequestBodies
@@ -25,21 +26,25 @@ public struct GatewayUser: Sendable {
     /// The scopes that can each read at least the user's own workflows.
     static let readingScopes: [AccessScope] = [.readWorkflows, .runWorkflows, .manageWorkflows]
 
-    let principal: Principal
+    private let scope: RequestScope
     private let services: UserServices
     /// The name under which the rate limit counts this user's operations, or `nil` if the request was already counted.
     private let rateName: String?
 
     /// Creates a user who has not sent an HTTP request.
     init(_ principal: Principal, _ services: UserServices) {
-        self.init(principal, services, rateName: principal.caller.keyID ?? principal.caller.ownerID)
+        self.init(
+            RequestScope(principal, access: services.access, system: services.system), services,
+            rateName: principal.caller.keyID ?? principal.caller.ownerID)
     }
 
-    init(_ principal: Principal, _ services: UserServices, rateName: String?) {
-        self.principal = principal
+    init(_ scope: RequestScope, _ services: UserServices, rateName: String?) {
+        self.scope = scope
         self.services = services
         self.rateName = rateName
     }
+
+    private var principal: Principal { scope.principal }
 
     /// The user's identity.
     public var caller: Caller { principal.caller }
@@ -48,10 +53,13 @@ public struct GatewayUser: Sendable {
     public var scopes: Set<AccessScope> { principal.scopes }
 
     /// A client that acts as the user and is restricted to the user's tenant.
-    ///
-    /// Workflows still check who owns them, but the client checks no scopes and can run any agent. Prefer the methods
-    /// of this type for names and ids that the user has chosen.
-    public var cluster: OrchestraClient { services.calls.cluster.acting(as: caller, in: principal.tenant) }
+    /// The silos apply the same access rules to it as to the HTTP API, except that it can call the application's grains
+    /// without `grains:call`. Its calls are not audited or rate limited, so prefer the methods of this type.
+    public var cluster: OrchestraClient {
+        var client = scope.cluster
+        client.tenant = principal.tenant
+        return client
+    }
 
     /// The user's subscriptions, inbox and conversations.
     public var session: UserSession {
@@ -59,12 +67,10 @@ public struct GatewayUser: Sendable {
     }
 
     func session(ofGroup group: String?) throws(OrchestraError) -> UserSession {
-        try UserSession(of: caller, group: group, cluster: services.calls.cluster)
+        try UserSession(group: group, cluster: scope.cluster)
     }
 
-    var calls: WorkflowCalls {
-        WorkflowCalls(cluster: services.calls.cluster.acting(as: caller, in: nil), caller: caller)
-    }
+    var calls: WorkflowCalls { WorkflowCalls(cluster: scope.cluster) }
 
     private var timeout: Duration { services.limits.callTimeout * 2 }
 
@@ -107,7 +113,7 @@ public struct GatewayUser: Sendable {
     public func cancelWorkflow(_ id: String) async throws -> WorkflowSnapshot.Status {
         try await change("cancel", id: id, scopes: [.runWorkflows, .manageWorkflows]) { key in
             // The query makes the owner process a start event that was accepted only a moment ago.
-            _ = try await calls.status(of: key, timeout: timeout, isForChange: true)
+            _ = try await calls.status(of: key, timeout: timeout, requiring: .change)
             return try await calls.cancel(key, by: caller.user, timeout: timeout).status
         }
     }
@@ -150,16 +156,15 @@ public struct GatewayUser: Sendable {
     ) async throws -> ConversationReference {
         try await change("sendMessage", id: id, scopes: [.runWorkflows]) { key in
             let admission = services.admission
-            let name = try admission.agent(named: agent).name
+            try admission.publicAgents.check(agent: agent)
 
             try await admission.checkQuota(key, size: 0, calls)
             do throws(OrchestraError) {
-                return try await calls.cluster.conversation(key, with: name)
+                return try await calls.cluster.conversation(key, with: agent)
             } catch {
                 guard isShared, error.code == .conflict else { throw error }
-                // An inherited identity is not limited to the workflows that it owns.
-                return ConversationReference(
-                    id: key, cluster: services.calls.cluster.acting(as: caller.inherited, in: principal.tenant))
+                // The extension has decided that the user may take part, although another user owns the conversation.
+                return ConversationReference(id: key, cluster: cluster.asApplication)
             }
         }
     }
@@ -170,7 +175,7 @@ public struct GatewayUser: Sendable {
     func admit(_ scopes: [AccessScope]) throws(OrchestraError) {
         do throws(Problem) {
             if let rateName { try services.access.checkRate(of: rateName) }
-            try services.access.check(principal, has: scopes[0], or: Array(scopes.dropFirst()))
+            try services.access.check(principal, hasAnyOf: scopes)
         } catch {
             throw OrchestraError(error)
         }

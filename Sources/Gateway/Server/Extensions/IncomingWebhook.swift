@@ -133,7 +133,7 @@ extension GatewayRoute {
         _ path: String, summary: String, verifiedBy verifier: WebhookVerifier,
         handler: @escaping @Sendable (IncomingWebhook) async throws -> GatewayResponse
     ) -> GatewayRoute {
-        var endpoint = Endpoint("", summary: summary)
+        var endpoint = Endpoint(public: "", summary: summary)
         endpoint.requestBody = .json(API.UserData.self)
         endpoint.responseContents = [.binary]
         return GatewayRoute(.post, path: path, endpoint: endpoint) { request, context, gateway in

@@ -99,8 +99,9 @@ extension GatewayContext {
 }
 
 /// The grain that grants one extension's lease.
-struct ServiceLease: Grain, Codable {
+struct ServiceLease: BuiltInGrain, Codable {
     static let type: GrainType = "service-lease"
+    static let access = AccessPolicy<Self>.closed
     static let renewalInterval = Duration.seconds(1)
     /// The time for which a holder uses the lease, from the moment at which it asked.
     static let usableTime = Duration.seconds(5)

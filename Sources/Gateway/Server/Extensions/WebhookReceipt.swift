@@ -2,8 +2,9 @@ import OrchestraCore
 import OrchestraGrains
 
 /// The grain that deduplicates one delivery of an incoming webhook.
-struct WebhookReceipt: Grain, Codable {
+struct WebhookReceipt: BuiltInGrain, Codable {
     static let type: GrainType = "webhook-receipt"
+    static let access = AccessPolicy<Self>.closed
     fileprivate static let handlerTimeout = Duration.seconds(30)
     private static let retention = Duration.days(7)
 

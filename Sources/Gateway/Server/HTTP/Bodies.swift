@@ -93,6 +93,7 @@ struct RequestBodies: Sendable {
             if isLarge { largeBytes += chunk.readableBytes }
             if body.readableBytes == 0 { body = chunk } else { body.writeBuffer(&chunk) }
         }
+        try context.scope.didReceiveBody()
         // The request counts as in progress only after its body has arrived, so that a slow sender cannot block other
         // callers.
         return try await admit(context) { try await use(body) }

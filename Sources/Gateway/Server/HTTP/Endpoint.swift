@@ -60,14 +60,25 @@ struct Endpoint: Sendable {
         case binary
     }
 
+    /// The time for which a request can last.
+    enum Lifetime: Sendable {
+        /// The request counts as one of the gateway's short requests, and stops after ``timeout``.
+        case short
+        /// The request may wait for a change, and its handler counts it. It stops after ``timeout``.
+        case longPoll
+        /// The handler counts the request, and decides when it ends.
+        case stream
+
+        var timeout: Duration? { self == .stream ? nil : .minutes(2) }
+    }
+
     /// The name in metrics, and the `operationId` in the OpenAPI document.
     var name: String
     /// The summary in the OpenAPI document, or `nil` to leave the endpoint out of the document.
     var summary: String?
-    /// The scope that a caller needs, or `nil` if the endpoint requires no authentication.
-    var scope: AccessScope?
-    /// Other scopes that also admit a caller. The workflow then checks what that caller may do with it.
-    var alternativeScopes: [AccessScope]
+    /// The scopes that each admit a caller. The silos then check what that caller may do. Only a public endpoint has none.
+    let scopes: [AccessScope]
+    var lifetime: Lifetime
     var parameters: [Parameter] = []
     /// Whether the body may be as large as a blob, because the handler moves large input to the blob store.
     var acceptsLargeBody: Bool
@@ -83,16 +94,28 @@ struct Endpoint: Sendable {
     /// The kinds of body that a successful response can have.
     var responseContents: [Content] = []
 
+    /// Creates an endpoint for callers with `scope` or one of the alternatives.
     init(
-        _ name: String, summary: String? = nil, for scope: AccessScope? = nil, or alternatives: [AccessScope] = [],
-        parameters: [Parameter] = [], acceptsLargeBody: Bool = false, status: HTTPResponse.Status = .ok
+        _ name: String, summary: String? = nil, for scope: AccessScope, or alternatives: [AccessScope] = [],
+        lifetime: Lifetime = .short, parameters: [Parameter] = [], acceptsLargeBody: Bool = false,
+        status: HTTPResponse.Status = .ok
     ) {
         self.name = name
         self.summary = summary
-        self.scope = scope
+        scopes = [scope] + alternatives
+        self.lifetime = lifetime
         self.parameters = parameters
-        alternativeScopes = alternatives
         self.acceptsLargeBody = acceptsLargeBody
         self.status = status
+    }
+
+    /// Creates an endpoint that needs no credential. Its handler has no access to the cluster.
+    init(public name: String, summary: String? = nil) {
+        self.name = name
+        self.summary = summary
+        scopes = []
+        lifetime = .stream
+        acceptsLargeBody = false
+        status = .ok
     }
 }

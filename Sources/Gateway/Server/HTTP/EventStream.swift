@@ -53,7 +53,7 @@ struct WorkStream<Update: Sendable>: Sendable {
             do {
                 for await item in updates {
                     // Abort the stream, so that a partial response does not look complete.
-                    if context.isRevoked() { throw Access.unauthorized("The API key was revoked.") }
+                    if context.scope.isRevoked { throw Access.unauthorized("The API key was revoked.") }
                     if let item { try await write(item, &writer) } else { try await writer.ping() }
                 }
             } catch {
@@ -101,7 +101,7 @@ extension Routes.Context {
         do {
             return try await request.body.consumeWithCancellationOnInboundClose { _ in try await unlessRevoked(work) }
         } catch {
-            if error is CancellationError && !Task.isShuttingDownGracefully || isRevoked() { await abandon() }
+            if error is CancellationError && !Task.isShuttingDownGracefully || scope.isRevoked { await abandon() }
             var problem = error as? Problem ?? (error as? OrchestraError).map { Problem($0) }
             problem?.closesConnection = true
             throw problem ?? error
@@ -120,14 +120,14 @@ extension Routes.Context {
                 defer { group.cancelAll() }
                 group.addTask { try await work() }
                 group.addTask {
-                    while !isRevoked() { try await Task.sleep(for: Response.pingInterval) }
+                    while !scope.isRevoked { try await Task.sleep(for: Response.pingInterval) }
                     return nil
                 }
-                guard let value = try await group.next() ?? nil, !isRevoked() else { throw problem }
+                guard let value = try await group.next() ?? nil, !scope.isRevoked else { throw problem }
                 return value
             }
         } catch {
-            throw isRevoked() ? problem : error
+            throw scope.isRevoked ? problem : error
         }
     }
 }

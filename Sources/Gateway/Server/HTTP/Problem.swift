@@ -81,6 +81,10 @@ extension Problem {
 
     /// Creates the HTTP problem for a runtime error.
     init(_ error: OrchestraError) {
+        guard error.code != .unauthorized else {
+            self = Access.unauthorized(error.message)
+            return
+        }
         let (status, retryAfter): (HTTPResponse.Status, Int?) =
             switch error.code {
             case .invalidArgument: (.badRequest, nil)
@@ -95,12 +99,14 @@ extension Problem {
             case .handlerFailed, .turnTimedOut, .poisonMessage, .agentFailed, .workflowFailed, .workflowCancelled:
                 (.unprocessableContent, nil)
             case .unimplemented: (.notImplemented, nil)
+            case .requestTimedOut: (.gatewayTimeout, nil)
             default: (.internalServerError, nil)
             }
         self.init(
             status, code: error.code.rawValue, detail: error.message, nextStep: error.nextStep, retryAfter: retryAfter)
         isInternal =
-            error.code != .circuitOpen && [.internalServerError, .serviceUnavailable, .gatewayTimeout].contains(status)
+            ![.circuitOpen, .requestTimedOut].contains(error.code)
+            && [.internalServerError, .serviceUnavailable, .gatewayTimeout].contains(status)
     }
 }
 

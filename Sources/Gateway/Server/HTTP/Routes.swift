@@ -2,6 +2,7 @@ import HTTPTypes
 import Hummingbird
 import NIOCore
 import OrchestraCore
+import OrchestraGrains
 import OrchestraTransport
 
 /// The endpoints of an HTTP port. It wraps Hummingbird's router, and lists the valid routes in 404 and 405 responses.
@@ -19,11 +20,10 @@ package struct Routes {
     /// The per-request state that a handler receives.
     struct Context: RequestContext {
         var coreContext: CoreRequestContextStorage
-        var principal = Principal.anonymous
+        fileprivate(set) var scope = RequestScope.unauthenticated
         /// The request's audit line, or `nil` if the request is not audited.
         fileprivate(set) var audit: AuditLog.Entry?
-        /// Returns whether the caller's key was revoked after authentication. Long-running responses check it.
-        fileprivate(set) var isRevoked: @Sendable () -> Bool = { false }
+
         let channel: any Channel
 
         init(source: ApplicationRequestContextSource) {
@@ -31,11 +31,7 @@ package struct Routes {
             channel = source.channel
         }
 
-        /// Whether the caller's credentials are still valid.
-        ///
-        /// Event subscriptions check this, because they may never end. Work that has started is finite, so it continues
-        /// after its credentials expire.
-        var isStillAdmitted: Bool { !isRevoked() && !principal.hasExpired }
+        var principal: Principal { scope.principal }
 
         /// The address that the request came from.
         var peer: String { channel.remoteAddress?.ipAddress ?? "?" }
@@ -64,19 +60,24 @@ package struct Routes {
 
     let router = Router(context: Context.self)
     let access: Access
+    private let system: OrchestraClient
     private let audit: AuditLog?
     private let bodies: RequestBodies
     private(set) var known: [Known] = []
 
-    package init() { self.init(access: .unrestricted, audit: nil, bodies: RequestBodies(GatewayLimits())) }
+    package init() {
+        self.init(access: .unrestricted, system: .unconnected, audit: nil, bodies: RequestBodies(GatewayLimits()))
+    }
 
     /// Creates an empty routing table.
     ///
     /// - Parameters:
     ///   - access: The policy that authenticates and authorizes callers.
+    ///   - system: The gateway's own client, through which requests reach the cluster as their senders.
     ///   - audit: The log that records their requests, or `nil` for none.
     ///   - bodies: Reads the bodies of requests within the gateway's limits.
-    init(access: Access, audit: AuditLog?, bodies: RequestBodies) {
+    init(access: Access, system: OrchestraClient, audit: AuditLog?, bodies: RequestBodies) {
+        self.system = system
         self.bodies = bodies
         self.access = access
         self.audit = audit
@@ -120,8 +121,14 @@ package struct Routes {
     ) {
         var described = endpoint
         described.responseContents = Result.contents
-        add(method, path: path, endpoint: described) { request, context in
-            try await handler(request, context).response(status: endpoint.status)
+        // A request with a body is counted when that body has arrived.
+        let isCounted = endpoint.lifetime == .short && endpoint.requestBody == nil
+        add(method, path: path, endpoint: described) { [bodies] request, context in
+            let result =
+                isCounted
+                ? try await bodies.admit(context) { try await handler(request, context) }
+                : try await handler(request, context)
+            return try await result.response(status: endpoint.status)
         }
     }
 
@@ -150,7 +157,7 @@ package struct Routes {
         _ path: String, contentType: String = "application/json",
         _ make: @escaping @Sendable () async throws -> [UInt8]
     ) {
-        get(RouterPath(path), Endpoint(path)) { _, _ in
+        get(RouterPath(path), Endpoint(public: path)) { _, _ in
             Response.encoded(.ok, ByteBuffer(bytes: try await make()), contentType: contentType)
         }
     }
@@ -159,17 +166,19 @@ package struct Routes {
     mutating func add(
         _ method: HTTPRequest.Method, path: RouterPath, endpoint: Endpoint, handler: @escaping Handler
     ) {
-        router.on(path, method: method) { [access, audit] request, context in
+        router.on(path, method: method) { [access, system, audit] request, context in
             var context = context
             // Hummingbird stores the route here. Metrics use it as their label.
             context.coreContext.endpointPath.value = endpoint.name
-            guard let scope = endpoint.scope else { return try await handler(request, context) }
+            guard !endpoint.scopes.isEmpty else { return try await handler(request, context) }
             do throws(Problem) {
-                context.principal = try await access.authenticate(request.headers)
+                let principal = try await access.authenticate(request.headers)
+                context.scope = RequestScope(
+                    principal, access: access, system: system, timeout: endpoint.lifetime.timeout)
                 // The rate limit comes first and is not audited, so that it also bounds a caller's audit lines.
                 try access.checkRate(of: context.holder.name)
                 context.audit = audit?.entry(for: endpoint, request: request, context: context)
-                try access.check(context.principal, has: scope, or: endpoint.alternativeScopes)
+                try access.check(principal, hasAnyOf: endpoint.scopes)
             } catch {
                 context.audit?.write(status: "\(error.status.code)")
                 audit?.logRejection(error, endpoint: endpoint, context: context)
@@ -177,7 +186,7 @@ package struct Routes {
             }
             // If the gateway crashes before it responds, this line remains.
             context.audit?.write(status: "received")
-            context.isRevoked = { [principal = context.principal] in access.hasRevoked(principal) }
+
             do {
                 let response = try await handler(request, context)
                 context.audit?.write(status: "\(response.status.code)")

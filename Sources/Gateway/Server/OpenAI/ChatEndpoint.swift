@@ -17,7 +17,7 @@ import Synchronization
 struct ChatEndpoint: Sendable {
     /// The agents that hold conversations.
     let agents: [Agent]
-    var calls: WorkflowCalls
+
     /// Limits the number of completions in progress.
     let streams: ConcurrencyLimiter
     let admission: WorkflowAdmission
@@ -41,25 +41,20 @@ struct ChatEndpoint: Sendable {
     func complete(_ body: API.ChatCompletionRequest, request: Request, context: Routes.Context) async throws
         -> CompletionReply<ChatCompletionsAPI>
     {
-        try await from(context).answer(body, request: request, context: context)
+        try await answer(body, request: request, context: context)
     }
 
     /// Handles `POST /v1/responses`.
     func respond(_ body: API.ResponseRequest, request: Request, context: Routes.Context) async throws
         -> CompletionReply<ResponsesAPI>
     {
-        try await from(context).answer(body, request: request, context: context)
-    }
-
-    private func from(_ context: Routes.Context) -> ChatEndpoint {
-        var endpoint = self
-        endpoint.calls = calls.from(context)
-        return endpoint
+        try await answer(body, request: request, context: context)
     }
 
     private func answer<Format: CompletionAPI>(
         _ body: Format.Body, request: Request, context: Routes.Context
     ) async throws -> CompletionReply<Format> {
+        let calls = context.calls
         let key = try request.idempotencyKey()
         let name = key.map { WorkflowIdentity.id(forKey: $0, of: context.caller) } ?? UUID().uuidString.lowercased()
         let id = try context.principal.key(name, isChange: true)
@@ -73,7 +68,7 @@ struct ChatEndpoint: Sendable {
         try await admission.checkQuota(id, size: completion.size, calls)
         try await completion.storeAttachments(in: calls.cluster.blobs(of: id), for: context.caller)
         try admission.limits.check(largeInputSize: completion.size)
-        let run = Run(id: id, request: completion, isIdempotent: key != nil)
+        let run = Run(id: id, request: completion, isIdempotent: key != nil, scope: context.scope)
         let encoder = Format(id: id, request: completion, created: .now)
         return CompletionReply {
             var response =
@@ -87,6 +82,7 @@ struct ChatEndpoint: Sendable {
 
     /// Returns the messages of an earlier response that the caller may read.
     private func messages(of response: String, _ context: Routes.Context) async throws -> [ChatMessage] {
+        let calls = context.calls
         let id = try context.principal.key(response, isChange: true)
         guard try await calls.status(of: id, timeout: admission.limits.callTimeout).workflow == Conversation.name else {
             throw Problem.invalid(
@@ -104,6 +100,7 @@ struct ChatEndpoint: Sendable {
         var id: String
         var request: CompletionRequest
         var isIdempotent: Bool
+        var scope: RequestScope
     }
 
     private func nonStreaming(
@@ -133,7 +130,7 @@ struct ChatEndpoint: Sendable {
         // Without an idempotency key, a retry cannot get this completion. Cancel it to avoid further model costs.
         guard !run.isIdempotent else { return }
         // If this fails, the workflow runs to its end. There is no client left to tell.
-        _ = try? await calls.cancel(run.id, timeout: .seconds(5))
+        _ = try? await WorkflowCalls(cluster: run.scope.cleanup).cancel(run.id, timeout: .seconds(5))
     }
 
     private func follow(
@@ -141,7 +138,7 @@ struct ChatEndpoint: Sendable {
     ) async throws -> TokenUsage {
         do {
             return try await cancelWhenGracefulShutdown {
-                try await calls.cluster.answer(
+                try await run.scope.cluster.answer(
                     run.request.conversation, id: run.id, timeout: ChatEndpoint.timeout,
                     includesReasoning: run.request.includesReasoning, isLive: run.request.isStreamed, onEvent: onEvent)
             }

@@ -90,8 +90,8 @@ struct OpenAPIDocument: Sendable {
             let content = JSONValue.object(body.mediaTypes(components).prefix(1).map(\.self))
             operation.set("requestBody", ["required": .bool(endpoint.needsBody), "content": content])
         }
-        if let scope = endpoint.scope {
-            let needed: [JSONValue] = ([scope] + endpoint.alternativeScopes).map { ["key": [.string($0.rawValue)]] }
+        if !endpoint.scopes.isEmpty {
+            let needed: [JSONValue] = endpoint.scopes.map { ["key": [.string($0.rawValue)]] }
             operation.set("security", .array(isOpen ? needed + [[:]] : needed))
         }
         var success: JSONValue = ["description": .string(endpoint.status.reasonPhrase)]

@@ -57,7 +57,7 @@ final class SocketConnection: Sendable {
     }
 
     private func checkCredential() async -> Bool {
-        if context.isStillAdmitted { return true }
+        if context.scope.isStillAdmitted { return true }
         await socket.close(code: 1_008, reason: "The credential was revoked or has expired.")
         return false
     }
@@ -74,7 +74,7 @@ final class SocketConnection: Sendable {
             guard streams.withLock({ $0[id] == nil }) else {
                 throw OrchestraError(.conflict, "An open stream has this id.", nextStep: "Give each request a new id.")
             }
-            let user = GatewayUser(context.principal, services, rateName: context.holder.name)
+            let user = GatewayUser(context.scope, services, rateName: context.holder.name)
             switch try await services.bodies.admit(context, { try await SocketRequest(members, user: user).perform() })
             {
             case .result(let data): try await send(Frame(type: .result, id: id, data: data.json))

@@ -79,7 +79,7 @@ extension Request {
 extension Routes {
     /// Adds an endpoint that returns every WebSocket message to its sender, for conformance tests.
     package mutating func echo(_ path: String, maximumMessageSize: Int) {
-        get(RouterPath(path), Endpoint("echo")) { request, context in
+        get(RouterPath(path), Endpoint(public: "echo")) { request, context in
             try await request.upgrade(context, subprotocol: nil, maximumMessageSize: maximumMessageSize) { socket in
                 while let message = try? await socket.receive() { try? await socket.send(message) }
             }

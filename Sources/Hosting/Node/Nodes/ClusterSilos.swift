@@ -124,7 +124,7 @@ final class ClusterSilos: Service, SiloNetwork, GrainCallHandler {
     /// The grain types whose handlers belong to the runtime. The circuit breaker covers all others.
     private static let runtimeGrains = Set(
         [WorkflowGrain.type, SiloMessage.grainType, ScheduleRegistry.type, IsKeyActive.grainType]
-            + (AssembledApplication.builtIn.internalGrains + Application.gatewayExtensionSupport.internalGrains).map {
+            + (AssembledApplication.builtIn.builtInGrains + Application.gatewayExtensionSupport.builtInGrains).map {
                 $0.type
             })
 

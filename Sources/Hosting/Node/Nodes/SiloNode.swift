@@ -67,6 +67,7 @@ extension Node {
         let observer = SessionObserver()
         let workflows = try WorkflowCatalog(
             application.workflows, routes: application.routes,
+            publicAgents: PublicAgents(agents: application.agents.filter(\.holdsConversations)),
             retention: context.configuration[ConfigurationKeys.workflowRetention],
             idleRetention: context.configuration.optional(ConfigurationKeys.conversationRetention).map {
                 [Conversation.name: $0]
@@ -79,8 +80,7 @@ extension Node {
             nodeID: context.nodeID, membership: membership.service, partitionCount: configuration.partitionCount)
         let silo = try Silo(
             configuration,
-            grains: workflows.hosting(
-                [AccessKeys.self, BlobStoreRegistry.self, TaskStarts.self, CrashCounter.self] + application.grains),
+            grains: application.hostedGrains(with: workflows),
             codec: context.makeCodec(http: http),
             network: silos,
             leaving: { isLeaving in
@@ -142,5 +142,17 @@ extension TenantQuotas {
         bytesByTenant = storage.byName
         schedules = counts.standard
         schedulesByTenant = counts.byName
+    }
+}
+
+extension AssembledApplication {
+    /// The grains that only the nodes of a real cluster need.
+    private static let nodeGrains: [any BuiltInGrain.Type] = [
+        AccessKeys.self, BlobStoreRegistry.self, TaskStarts.self, CrashCounter.self,
+    ]
+
+    /// Returns all grain types that a silo runs for this application.
+    func hostedGrains(with workflows: WorkflowCatalog) -> [HostedGrain] {
+        workflows.hosting(AssembledApplication.nodeGrains.map { $0 as any Grain.Type } + grains)
     }
 }

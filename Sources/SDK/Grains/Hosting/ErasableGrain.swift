@@ -5,7 +5,7 @@ package import OrchestraRecords
 ///
 /// The deletion of a user or a tenant finds these grains by their listings. For the deletion of one workflow, a grain
 /// registers with that workflow when it stores data from it.
-package protocol ErasableGrain: Grain {
+package protocol ErasableGrain: BuiltInGrain {
     /// The values by which a deletion finds the grain, or `nil` if it has nothing to erase.
     var listing: GrainListing? { get }
 }

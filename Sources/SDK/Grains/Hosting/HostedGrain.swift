@@ -8,13 +8,23 @@ package struct HostedGrain: Sendable {
 
     package init(_ grain: any Grain.Type, options: GrainOptions? = nil) {
         self.grain = grain
-        self.options = options ?? (grain as? any BuiltInGrain.Type)?.options ?? GrainOptions()
+        let builtIn = grain as? any BuiltInGrain.Type
+        self.options = options ?? builtIn?.options ?? GrainOptions()
+        self.options.access = builtIn?.accessRules
     }
 }
 
-/// A grain type that is part of Orchestra and needs other options than the defaults.
-package protocol BuiltInGrain {
+/// A grain type that is part of Orchestra.
+package protocol BuiltInGrain: Grain {
+    /// The calls that users may send. There is no default, so that a new grain cannot forget it.
+    static var access: AccessPolicy<Self> { get }
+    /// The ways in which the silo treats the grain differently from those of an application. The default is none.
     static var options: GrainOptions { get }
+}
+
+extension BuiltInGrain {
+    package static var options: GrainOptions { GrainOptions() }
+    fileprivate static var accessRules: AccessRules { access.rules }
 }
 
 /// Changes how a silo runs the grains of one type.
@@ -40,9 +50,8 @@ package struct GrainOptions: Sendable {
     package var publishesToAllStreams = false
     /// The streams that the grain may publish to in addition to those that it declares.
     package var additionalStreams: [StreamDescription] = []
-    /// The check that runs before a user reads a page of one of the grain's lists. It throws to refuse the read. Reads
-    /// by application code, and reads of a grain that has no state, are not checked.
-    package var authorizeListRead: (@Sendable (any Grain, QueryContext) throws -> Void)?
+    /// The policy of a built-in grain. It is `nil` for a grain of the application, which checks its callers itself.
+    package fileprivate(set) var access: AccessRules?
     /// The executor for a small batch that has only turns of this grain type.
     package var preferredExecutor: (any TaskExecutor)?
     /// An object that the grain's turns can read through their environment.

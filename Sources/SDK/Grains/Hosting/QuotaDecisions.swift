@@ -6,6 +6,8 @@ package struct QuotaDecisions: Sendable {
     package var refusals: [String: OrchestraError] = [:]
     /// The reason for each tenant whose workflows must be suspended.
     package var suspensions: [Tenant: String] = [:]
+    /// The tenants that have used so much that even a workflow which deletes data must not start.
+    package var exhausted: Set<Tenant> = []
     /// The calls that fit within the quota. A rejection for their key applies only to later inputs.
     package var admittedCalls: Set<ObjectIdentifier> = []
 

@@ -42,7 +42,7 @@ extension SubmitApproval {
             throw OrchestraError(.forbidden, "This request is for the group \(group), and you belong to \(groups).")
         }
         // The other requesters of a direct caller are the same person's linked accounts.
-        let accounts = caller.isDirect ? caller.requesters : Set([caller.requesterID].compactMap(\.self))
+        let accounts = caller.authority == .user ? caller.requesters : Set([caller.requesterID].compactMap(\.self))
         guard !accounts.isDisjoint(with: requester.requesters.union(linkedUsers)) else { return }
         let isApproved = decision.isApproved
         let isAllowed = rule == .requesterMayApprove || rule == .requesterMayReject && !isApproved

@@ -16,8 +16,13 @@ package struct BlobInfo: Codable, Sendable, Hashable {
 ///
 /// If the same contents are stored again after they have expired, they get a new object key. A delayed deletion can
 /// therefore never remove contents that are in use.
-package struct BlobRecord: Grain, Codable {
+package struct BlobRecord: BuiltInGrain, Codable {
     package static let type: GrainType = "blob-record"
+    package static let access = AccessPolicy<Self>([
+        .command(Reserve.self, requiring: [.run, .manage]),
+        // Within a tenant, knowing a blob's id is the permission to read it.
+        .query(Describe.self, requiring: .anyWorkflowAccess),
+    ])
 
     /// The time for which a blob is still kept if its reminder is late. After an outage, references to it may be
     /// waiting in other partitions.
@@ -127,8 +132,9 @@ package struct BlobRecord: Grain, Codable {
 /// Adds up the sizes of one tenant's blobs, so that the tenant's quota holds across the cluster.
 ///
 /// Writes that are in progress at the same time can together exceed the quota.
-struct BlobUsage: Grain, Codable {
+struct BlobUsage: BuiltInGrain, Codable {
     static let type: GrainType = "blob-usage"
+    static let access = AccessPolicy<Self>([.command(CheckQuota.self, requiring: [.run, .manage])])
     /// The key of the grain inside each tenant.
     static let key = "blobs"
     /// The size that a smaller blob counts as, so that the quota also limits the number of blobs.

@@ -51,8 +51,9 @@ package struct RelayedBlobStore: BlobStore {
 }
 
 /// Holds the contents of one blob on a silo while a ``RelayedBlobStore`` sends or receives them.
-struct BlobTransfer: InMemoryGrain {
+struct BlobTransfer: InMemoryGrain, BuiltInGrain {
     static let type: GrainType = "blob-transfer"
+    static let access = AccessPolicy<Self>.closed
     /// The number of bytes in one call.
     static let chunkSize = 1 << 20
     static let interrupted = OrchestraError(

@@ -9,8 +9,10 @@ import OrchestraRecords
 /// permit and permits need no timeout.
 ///
 /// A *permit id* identifies one request for a permit. It has the form of a task id, `workflow/step@run`.
-struct FlowControlGrain: Grain {
+struct FlowControlGrain: BuiltInGrain {
     static let type: GrainType = "flow-control"
+    static let access = AccessPolicy<Self>(
+        [.query(Describe.self, requiring: [.read])], search: AccessRules.Search(all: [.read]))
 
     /// The permit ids in the order of their arrival. Those before `state.head` have been processed.
     private static let permitIDs = DurableList<String>("waiting")

@@ -2,18 +2,8 @@ import OrchestraCore
 import OrchestraGrains
 import OrchestraRecords
 
-/// Records who owns a workflow and under which identity its steps run, and rejects other users.
-///
-/// The grain makes these checks itself, so they are atomic with the operation and the same for every endpoint.
+/// Records who owns a workflow, who has contributed to it, and under which identity its steps run.
 struct WorkflowAccess: Sendable {
-    enum Action {
-        /// Read the workflow.
-        case read
-        /// Signal, resume or cancel the workflow, or repeat its start.
-        case change
-        /// Reset or delete the workflow.
-        case manage
-    }
 
     /// The encoded identity that started the workflow, with everyone who has requested its work.
     private(set) var encodedOwner: String?
@@ -48,35 +38,6 @@ struct WorkflowAccess: Sendable {
     ///
     /// It is only displayed. Access checks decode the identity themselves, and fail if they cannot.
     var requesterName: String? { (try? Caller(encoded: encodedCaller ?? encodedOwner))?.user }
-
-    /// Checks that the caller may use the workflow.
-    ///
-    /// Only calls that a user sends directly are limited. Application code reaches every workflow of its tenant.
-    ///
-    /// - Throws: ``OrchestraError`` with `notFound` if the caller may not even read the workflow, and otherwise with
-    ///   `forbidden`.
-    func authorize(_ caller: Caller, to action: Action, key: String) throws(OrchestraError) {
-        guard caller.isDirect, !caller.has(.manage) else { return }
-        let isOwner = caller.ownerID == ownerID
-        guard isOwner || caller.has(.read) else { throw WorkflowInstance.notFound(key) }
-        guard action == .read || action == .change && isOwner else {
-            throw OrchestraError(
-                .forbidden,
-                action == .manage
-                    ? "Resetting or deleting a workflow needs the scope workflows:manage."
-                    : "The workflow \"\(key)\" belongs to another user.",
-                nextStep: "Use a key or token with the scope workflows:manage.")
-        }
-    }
-
-    /// Prevents users from directly starting, forking or resetting a non-public workflow, which would bypass its
-    /// parent's checks and approvals.
-    static func checkPublic(_ function: WorkflowFunction?, for caller: Caller) throws(OrchestraError) {
-        guard caller.isDirect, let function, !function.isPublic else { return }
-        throw OrchestraError(
-            .forbidden, "Only other workflows can run the workflow \"\(function.name)\".",
-            nextStep: "Start, fork or reset the workflow that runs it.")
-    }
 
     /// Returns the identity that started the workflow.
     func owner() throws(OrchestraError) -> Caller { try Caller(encoded: encodedOwner) }

@@ -139,7 +139,7 @@ struct WorkflowExecution: Sendable {
         guard let function = turn.workflows.latest(workflow.name), function.mayFreeStorage,
             case .started(let input, _)? = try? turn.journalEntry(firstEntry)
         else { return false }
-        return (try? function.decode(input) as? any CleanupWorkflow)?.freesStorage ?? false
+        return function.freesStorage(input)
     }
 
     /// Performs the function's steps until it waits, ends or has used up the turn.
@@ -244,7 +244,7 @@ struct WorkflowExecution: Sendable {
     mutating func receive(_ original: DeliverSignal, in workflow: inout WorkflowInstance, turn: inout Turn) async throws
         -> End?
     {
-        try workflow.authorize(turn.identity, to: .change, key: turn.key)
+        try workflow.checkExists(turn.key)
         guard workflow.isRunning else {
             throw OrchestraError(.conflict, "The workflow \"\(turn.key)\" has ended with status \(workflow.status).")
         }

@@ -8,8 +8,7 @@ package import OrchestraRecords
 /// step. The grain enforces the deadline of every step, so a workflow ends even if no worker is running. Until that
 /// deadline, a task whose model is unavailable is retried. The delays between attempts are reminders, so they occupy no
 /// worker. Finished workflows are deleted after the retention period.
-///
-/// Applications usually access this grain through ``WorkflowHandle``.
+/// Applications usually access this grain through ``WorkflowHandle``. `WorkflowPolicy.swift` has the rules for users.
 public struct WorkflowGrain: Grain {
     /// The grain type, `workflow`.
     public static let type: GrainType = "workflow"
@@ -65,18 +64,18 @@ public struct WorkflowGrain: Grain {
             return grain.summary(turn.key)
         }
         Command(ResumeWorkflow.self) { grain, _, turn in
-            try grain.workflow.authorize(turn.identity, to: .change, key: turn.key)
+            try grain.workflow.checkExists(turn.key)
             let end = try await grain.execution.resume(&grain.workflow, turn: &turn)
             try grain.conclude(end, &turn)
             return grain.summary(turn.key)
         }
         Command(ResetWorkflow.self) { grain, reset, turn in
-            try grain.workflow.authorize(turn.identity, to: .manage, key: turn.key)
+            try grain.workflow.checkExists(turn.key)
             try await grain.reset(to: reset.step, &turn)
             return grain.summary(turn.key)
         }
         Command(DeleteWorkflow.self) { grain, _, turn in
-            try grain.workflow.authorize(turn.identity, to: .manage, key: turn.key)
+            try grain.workflow.checkExists(turn.key)
             turn.audit("delete", by: turn.identity)
             try grain.delete(&turn)
             return NoReply()
@@ -86,7 +85,7 @@ public struct WorkflowGrain: Grain {
             return NoReply()
         }
         Command(AddDependents.self) { grain, command, turn in
-            guard !turn.identity.isDirect else { throw WorkflowInstance.notFound(turn.key) }
+
             try grain.workflow.erasure.add(command.dependents, isVacant: grain.workflow.isVacant, turn: &turn)
             return NoReply()
         }
@@ -144,27 +143,27 @@ public struct WorkflowGrain: Grain {
 
         // The queries of clients.
         Query(GetStatus.self) { grain, query, context in
-            if query.isForChange == true {
-                try grain.workflow.authorize(context.caller, to: .change, key: context.grain.key)
-            }
-            return try grain.snapshot(context, untilFinished: query.untilFinished)
+            try grain.snapshot(context, untilFinished: query.untilFinished)
         }
         Query(GetSummary.self) { grain, _, context in try grain.snapshot(context, untilFinished: false).withoutOutput }
         Query(GetReplayOrigin.self) { grain, _, context in
-            try grain.authorizeRead(context)
+            try grain.workflow.checkExists(context.grain.key)
             return grain.execution.replayOrigin(of: grain.workflow)
         }
+        QueryHandler(GetForkOrigin.self, reading: .journal) { grain, _, context in
+            try grain.workflow.checkExists(context.grain.key)
+            return GetForkOrigin.Reply(workflow: grain.workflow.name, owner: grain.workflow.access.encodedOwner)
+        }
         Query(GetRunID.self) { grain, _, context in
-            try grain.authorizeRead(context)
+            try grain.workflow.checkExists(context.grain.key)
             return grain.workflow.runID
         }
-        Query(GetLineage.self) { grain, _, context in
+        Query(GetLineage.self) { grain, _ in
             guard !grain.workflow.isVacant else { return .vacant }
-            try grain.authorizeRead(context)
             return grain.workflow.parent == nil ? .independent : .child
         }
         Query(GetQueryValue.self) { grain, query, context in
-            try grain.authorizeRead(context)
+            try grain.workflow.checkExists(context.grain.key)
             return grain.workflow.queryValues[query.name]
         }
         QueryHandler(GetDocument.self, reading: .journal) { grain, query, context in
@@ -177,12 +176,11 @@ public struct WorkflowGrain: Grain {
             return try WorkflowEvents(snapshot, grain.storedState).since(query.after, context.elements)
         }
         QueryHandler(FindApproval.self, reading: .journal) { grain, find, context in
-            try grain.authorizeRead(context)
+            try grain.workflow.checkExists(context.grain.key)
             return try grain.approvals(context).number(of: find)
         }
         QueryHandler(GetPendingApprovals.self, reading: .journal) { grain, _, context in
-            if !grain.workflow.isVacant { try grain.authorizeRead(context) }
-            return try grain.approvals(context).pendingRequests()
+            try grain.approvals(context).pendingRequests()
         }
     }
 
@@ -236,8 +234,7 @@ public struct WorkflowGrain: Grain {
 
     private mutating func decide(_ submission: SubmitApproval, _ turn: inout Turn) async throws -> Approval {
         let caller = turn.identity
-        guard !workflow.isVacant else { throw WorkflowInstance.notFound(turn.key) }
-        if !caller.has(.decide) { try workflow.authorize(caller, to: .read, key: turn.key) }
+        try workflow.checkExists(turn.key)
         guard let step = pendingStep(submission.step, ofKind: [.approval]) else {
             throw try await submission.notPendingError(turn)
         }
@@ -291,25 +288,13 @@ public struct WorkflowGrain: Grain {
 
     // MARK: Reading
 
-    private func authorizeRead(_ context: QueryContext) throws(OrchestraError) {
-        try workflow.authorize(context.caller, to: .read, key: context.grain.key)
-    }
-
-    /// Checks that the caller may read a workflow's lists, such as its journal and its transcript.
-    static func authorizeListRead(of grain: any Grain, _ context: QueryContext) throws(OrchestraError) {
-        guard let grain = grain as? WorkflowGrain else { throw WorkflowInstance.notFound(context.grain.key) }
-        // A deleted workflow reads as empty, like one that has not started, so that a listener can wait for the start.
-        guard !grain.workflow.isVacant else { return }
-        try grain.authorizeRead(context)
-    }
-
     /// Returns the workflow's status without its output.
     func summary(_ key: String) -> WorkflowSnapshot {
         WorkflowSnapshot(workflowID: key, state: storedState).withoutOutput
     }
 
     private func snapshot(_ context: QueryContext, untilFinished: Bool) throws -> WorkflowSnapshot {
-        try authorizeRead(context)
+        try workflow.checkExists(context.grain.key)
         // A caller who waits for a suspended workflow must learn that it is suspended.
         if untilFinished, workflow.isRunning, status != .suspended { throw QueryNotReady() }
         return WorkflowSnapshot(workflowID: context.grain.key, state: storedState)

@@ -96,19 +96,13 @@ struct WorkflowInstance: Sendable {
     /// Whether the workflow does the runtime's own work.
     var isInternal: Bool { name.hasPrefix(WorkflowGrain.internalPrefix) }
 
-    // MARK: Access
-
     static func notFound(_ key: String) -> OrchestraError {
         OrchestraError(.notFound, "There is no workflow \"\(key)\".")
     }
 
-    /// Checks that the workflow exists and that the caller may use it.
-    ///
-    /// - Throws: ``OrchestraError`` with `notFound` if the caller may not even read the workflow, and otherwise with
-    ///   `forbidden`.
-    func authorize(_ caller: Caller, to action: WorkflowAccess.Action, key: String) throws(OrchestraError) {
-        if isVacant || isInternal && caller.isDirect { throw WorkflowInstance.notFound(key) }
-        try access.authorize(caller, to: action, key: key)
+    /// Throws `notFound` if no workflow has the id.
+    func checkExists(_ key: String) throws(OrchestraError) {
+        if isVacant { throw WorkflowInstance.notFound(key) }
     }
 
     // MARK: Running and ending

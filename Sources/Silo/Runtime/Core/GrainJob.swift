@@ -416,7 +416,7 @@ package struct GrainJob: Sendable {
         let limits = kind.environment.limits
         // Encode a new grain immediately, because the next turn must know whether the grain now has state.
         let state = checksEachTurn || isNew ? try encoded(result.grain) : nil
-        if input.caller.isDirect { try checkQuota(after: turn, result.grain, input) }
+        if input.caller.authority == .user { try checkQuota(after: turn, result.grain, input) }
         let kept = try timersAfter(turn, input, limit: limits.maximumTimers)
         var outgoing = turn.outputs.outgoing
         if let reply = try reply(result.reply, to: input.replyAddress, of: turn) { outgoing.append(reply) }
@@ -469,6 +469,9 @@ package struct GrainJob: Sendable {
         }
         if constants.calls?.quota.admittedCalls.contains(ObjectIdentifier(call)) == true { return }
         if !isNew, kind.environment.options.creatingCommands.contains(call.request.method) { return }
+        if turn.outputs.freesStorage, constants.calls?.quota.exhausted.contains(Tenant(owning: grain.key)) == false {
+            return
+        }
         guard turn.outputs.outgoingBytes == 0 else { throw refusal }
         if turn.outputs.completes && !isNew || !turn.outputs.cleared.isEmpty { return }
         guard try encoded(changed).bytes.count < encoded(currentGrain).bytes.count else { throw refusal }

@@ -8,6 +8,7 @@ package protocol GrainKind: Sendable {
     var type: GrainType { get }
     var commands: [String] { get }
     var queries: [String] { get }
+    var gate: AccessGate { get }
 
     func initial() -> any Grain
     /// Returns whether the handler runs without suspending, or `nil` if there is no such handler.
@@ -32,6 +33,9 @@ package protocol DurableKind: GrainKind {
     /// The codec of the states that this type writes and reads.
     var stateCodec: StateCodec { get }
     func registerState() async throws
+    /// Checks that a caller may read a page of a list.
+    func authorizeRead(ofList list: String, from grain: any Grain, context: QueryContext) throws
+
     /// Returns the name of the list that a query reads.
     func list(of query: String) -> String?
     /// Returns whether the command is accepted even when the silo is full or the tenant is over its quota.
@@ -72,6 +76,7 @@ package struct TypedKind<G: Grain>: GrainKind {
     package private(set) var publishedStreams: [String: StreamDescription]
     package let latency = HandlerLatencyTracker()
     package let environment: TurnEnvironment
+    package let gate: AccessGate
     private let format = G.stateFormat
     /// The list that each query reads, by query name.
     private var listsOfQueries: [String: String] = [:]
@@ -123,6 +128,7 @@ package struct TypedKind<G: Grain>: GrainKind {
                 guard lists.insert(list).inserted else { throw TypedKind.duplicateError("DurableList(\(list))") }
             }
         }
+        gate = AccessGate(type: G.type, rules: options.access)
         environment = TurnEnvironment(
             codec: codec, publishable: Set(streams.keys).union(publishedStreams.keys), timers: timers,
             replies: replies, lists: lists, limits: limits, options: options)
@@ -139,7 +145,8 @@ package struct TypedKind<G: Grain>: GrainKind {
         return if case .query(let name) = handler, answers[name] != nil { true } else { nil }
     }
 
-    package func runImmediately(
+    /// Runs a synchronous handler whose call has passed the gate.
+    fileprivate func dispatchImmediately(
         _ handler: HandlerName, _ payload: TurnPayload, on grain: any Grain, turn: inout G.TurnContext
     ) throws -> HandlerResult {
         if case .query(let name) = handler, case .command(let query) = payload, let turn = turn as? Turn {
@@ -154,11 +161,12 @@ package struct TypedKind<G: Grain>: GrainKind {
         return HandlerResult(grain: copy, reply: reply)
     }
 
-    package func run(
+    /// Runs any handler whose call has passed the gate.
+    fileprivate func dispatch(
         _ handler: HandlerName, _ payload: TurnPayload, on grain: any Grain, turn: inout G.TurnContext
     ) async throws -> HandlerResult {
         guard case .suspending(let body) = bodies[handler] else {
-            return try runImmediately(handler, payload, on: grain, turn: &turn)
+            return try dispatchImmediately(handler, payload, on: grain, turn: &turn)
         }
         var copy = try unwrapped(grain, G.self)
         let reply = try await body(&copy, payload, &turn)
@@ -175,18 +183,85 @@ package struct TypedKind<G: Grain>: GrainKind {
         guard let answer = answers[query] else {
             throw OrchestraError.noHandler("query", query, of: "grain type \(type)", has: queries)
         }
+        try gate.authorize(.query(query), payload: payload, from: context.caller, on: grain) {
+            AccessRequest(caller: context.caller, grain: context.grain, dependency: environment.options.dependency) {
+                list, index in
+                list == listsOfQueries[query] && context.elements.indices.contains(index)
+                    ? context.elements[index] : nil
+            }
+        }
         return try answer(unwrapped(grain, G.self), payload, context)
+    }
+
+    /// Passes a command through the gate. Events, reminders and replies never have the authority of a user.
+    fileprivate func authorize(
+        _ handler: HandlerName, _ payload: TurnPayload, from caller: Caller, on grain: any Grain,
+        request: () -> AccessRequest
+    ) throws {
+        guard case .command(let name) = handler, case .command(let bytes) = payload else { return }
+        try gate.authorize(.command(name), payload: bytes, from: caller, on: grain, request: request)
     }
 }
 
-extension TypedKind: InMemoryKind where G.TurnContext == InMemoryTurn {}
+extension TypedKind: InMemoryKind where G.TurnContext == InMemoryTurn {
+    package func runImmediately(
+        _ handler: HandlerName, _ payload: TurnPayload, on grain: any Grain, turn: inout InMemoryTurn
+    ) throws -> HandlerResult {
+        try authorize(handler, payload, on: grain, in: turn)
+        return try dispatchImmediately(handler, payload, on: grain, turn: &turn)
+    }
+
+    package func run(_ handler: HandlerName, _ payload: TurnPayload, on grain: any Grain, turn: inout InMemoryTurn)
+        async throws -> HandlerResult
+    {
+        try authorize(handler, payload, on: grain, in: turn)
+        return try await dispatch(handler, payload, on: grain, turn: &turn)
+    }
+
+    private func authorize(_ handler: HandlerName, _ payload: TurnPayload, on grain: any Grain, in turn: InMemoryTurn)
+        throws
+    {
+        try authorize(handler, payload, from: turn.caller, on: grain) {
+            AccessRequest(caller: turn.caller, grain: turn.grain)
+        }
+    }
+}
 
 extension TypedKind: DurableKind where G.TurnContext == Turn {
+    package func runImmediately(_ handler: HandlerName, _ payload: TurnPayload, on grain: any Grain, turn: inout Turn)
+        throws -> HandlerResult
+    {
+        try authorize(handler, payload, on: grain, in: turn)
+        return try dispatchImmediately(handler, payload, on: grain, turn: &turn)
+    }
+
+    package func run(_ handler: HandlerName, _ payload: TurnPayload, on grain: any Grain, turn: inout Turn) async throws
+        -> HandlerResult
+    {
+        try authorize(handler, payload, on: grain, in: turn)
+        return try await dispatch(handler, payload, on: grain, turn: &turn)
+    }
+
+    private func authorize(_ handler: HandlerName, _ payload: TurnPayload, on grain: any Grain, in turn: Turn) throws {
+        try authorize(handler, payload, from: turn.identity, on: grain) {
+            AccessRequest(caller: turn.identity, grain: turn.grain, dependency: environment.options.dependency) {
+                list, index in
+                turn.readElements(ofList: list, from: index, limit: 1).elements.first
+            }
+        }
+    }
+
+    package func authorizeRead(ofList list: String, from grain: any Grain, context: QueryContext) throws {
+        try gate.authorize(.list(list), payload: [], from: context.caller, on: grain) {
+            AccessRequest(caller: context.caller, grain: context.grain)
+        }
+    }
+
     package func list(of query: String) -> String? { listsOfQueries[query] }
 
     package func isEssential(_ command: GrainCallRequest) -> Bool {
         environment.options.essentialCommands.contains(command.method)
-            && (!command.caller.isDirect || command.payload.count <= GrainLimits.maximumEssentialPayload)
+            && (command.caller.authority != .user || command.payload.count <= GrainLimits.maximumEssentialPayload)
     }
 
     package var stateCodec: StateCodec { format.codec }

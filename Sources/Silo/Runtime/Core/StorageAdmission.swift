@@ -11,6 +11,9 @@ import OrchestraKafka
 /// The batches of a silo's partitions run at the same time. Each therefore reserves the size of its inputs before its
 /// turns run, and the other partitions count that reservation as used.
 package struct StorageAdmission: Sendable {
+    /// The bytes beyond twice its quota up to which a tenant can start workflows that delete data.
+    private static let cleanupAllowance = 1 << 20
+
     private(set) var decisions = QuotaDecisions()
     /// The bytes that the batch has reserved.
     private(set) var reserved = TenantUsage()
@@ -31,6 +34,9 @@ package struct StorageAdmission: Sendable {
                 decisions.suspensions[tenant] =
                     "The tenant \"\(tenant.name)\" has used \(used) bytes of its storage quota of \(quota). "
                     + "Its workflows resume when it deletes data or an operator raises quota.tenant.bytes."
+            }
+            if used + reserved[tenant] + size > 2 * quota + StorageAdmission.cleanupAllowance {
+                decisions.exhausted.insert(tenant)
             }
             if used + reserved[tenant] + size <= quota {
                 reserved.add(size, for: tenant)

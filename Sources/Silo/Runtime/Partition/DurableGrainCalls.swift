@@ -46,6 +46,7 @@ final class DurableGrainCalls: PartitionComponent {
     /// - Throws: ``OrchestraError`` with `quotaExceeded` if the requested size exceeds the tenant's remaining storage
     ///   quota.
     private func checkAdmission(_ request: GrainCallRequest) throws(OrchestraError) -> GrainCallReply {
+        try AccessGate.checkTenant(of: request.grain, .query(request.method), request.caller)
         let size = try MessageCoding.decode(CheckAdmission.self, from: request.payload).size
         let tenant = Tenant(owning: request.grain.key)
         let used = siloUsage(of: tenant)

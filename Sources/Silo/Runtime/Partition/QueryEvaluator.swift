@@ -13,14 +13,9 @@ struct QueryEvaluator: Sendable {
         live: (any Grain)?, lists: ListStore
     ) async -> Result<GrainCallReply?, OrchestraError> {
         let elements = record.flatMap { reading?.read(from: lists, grain: request.grain, record: $0) } ?? []
-        if let reading, request.method == ReadElements.name {
-            do {
-                if let record { try await authorizeListRead(request, kind: kind, record: record, live: live) }
-            } catch {
-                return .failure(.ofHandler(error, grain: request.grain))
-            }
-            return reading.answer(record, elements)
-        }
+        let isListRead = reading != nil && request.method == ReadElements.name
+        // Only the gate needs the state for a list read, so other callers do not wait until it is decoded.
+        if isListRead, let reading, request.caller.authority != .user { return reading.answer(record, elements) }
         let version = UInt64(clamping: record?.version ?? 0)
         do {
             let grain =
@@ -32,6 +27,10 @@ struct QueryEvaluator: Sendable {
             let context = QueryContext(
                 grain: request.grain, version: version, caller: request.caller.visiting(request.grain.key),
                 elements: elements)
+            if isListRead, let reading {
+                try kind.authorizeRead(ofList: reading.list, from: grain, context: context)
+                return reading.answer(record, elements)
+            }
             do {
                 let payload = try kind.answer(request.method, request.payload, from: grain, context: context)
                 return .success(GrainCallReply(version: version, payload: payload))
@@ -43,18 +42,6 @@ struct QueryEvaluator: Sendable {
         } catch {
             return .failure(.ofHandler(error, grain: request.grain))
         }
-    }
-
-    /// Runs the grain type's access check on the same state from which the list is read.
-    private func authorizeListRead(
-        _ request: GrainCallRequest, kind: any DurableKind, record: GrainStateRecord, live: (any Grain)?
-    ) async throws {
-        guard request.caller.isDirect, let authorize = kind.environment.options.authorizeListRead else { return }
-        let grain = try await decoded(request.grain, kind: kind, record: record, live: live)
-        let context = QueryContext(
-            grain: request.grain, version: UInt64(clamping: record.version),
-            caller: request.caller.visiting(request.grain.key))
-        try authorize(grain, context)
     }
 
     private func decoded(

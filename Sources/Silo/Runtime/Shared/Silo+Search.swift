@@ -8,21 +8,28 @@ extension Silo {
     private static let searchTimeout = Duration.seconds(2)
 
     nonisolated func search(
-        _ wanted: GrainSearch, request: GrainCallRequest, partitions: SiloPartitions
+        _ asked: GrainSearch, request: GrainCallRequest, partitions: SiloPartitions
     ) async throws(OrchestraError) -> GrainCallReply {
-        guard (1...1_000).contains(wanted.limit) else {
+        guard (1...1_000).contains(asked.limit) else {
             throw OrchestraError(
-                .invalidArgument, "The list limit \(wanted.limit) is out of range.",
+                .invalidArgument, "The list limit \(asked.limit) is out of range.",
                 nextStep: "Use a limit from 1 to 1,000.")
+        }
+        guard let wanted = try catalog.narrow(asked, for: request.caller) else {
+            var nothing = FoundGrains()
+            nothing.isComplete = true
+            return GrainCallReply(version: 0, payload: try MessageCoding.encode(nothing))
         }
         let others = wanted.isEverywhere ? await partitions.otherSilos : []
         var own = wanted
         own.isEverywhere = false
-        let query = try SiloMessage.search(own).request(timeLeft: min(request.timeLeft, Silo.searchTimeout))
+        var forwarded = try SiloMessage.search(own).request(timeLeft: min(request.timeLeft, Silo.searchTimeout))
+        forwarded.caller = request.caller
+        let query = forwarded
         let answers = await withTaskGroup(of: FoundGrains?.self) { group in
             // Run on the partitions' executor. Otherwise each queried grain would cost two thread switches.
             group.addTask(executorPreference: executor.forTasks) {
-                await self.search(wanted, partitions, timeout: query.timeLeft)
+                await self.search(wanted, partitions, for: request.caller, timeout: query.timeLeft)
             }
             for silo in others {
                 group.addTask {
@@ -40,7 +47,7 @@ extension Silo {
     }
 
     private nonisolated func search(
-        _ wanted: GrainSearch, _ partitions: SiloPartitions, timeout timeLeft: Duration
+        _ wanted: GrainSearch, _ partitions: SiloPartitions, for caller: Caller, timeout timeLeft: Duration
     ) async -> FoundGrains {
         var places: [GrainSearch.Place] = []
         var found: FoundGrains = FoundGrains()
@@ -60,9 +67,10 @@ extension Silo {
             guard let type = try? GrainType(wanted.type), let grain = try? GrainID(type: type, key: place.key) else {
                 continue
             }
-            let request = GrainCallRequest(
+            var request = GrainCallRequest(
                 requestID: "list", grain: grain, kind: .query, method: query, payload: Bytes("{}".utf8),
                 timeLeft: max(end - configuration.clocks.monotonic(), .milliseconds(1)))
+            request.caller = caller
             var reply: String?
             do throws(OrchestraError) {
                 reply = String(decoding: try await handle(request).payload, as: UTF8.self)

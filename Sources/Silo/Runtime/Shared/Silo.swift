@@ -22,7 +22,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
     package let executor: any SerialExecutor
     let configuration: SiloConfiguration
     private let codec: any RecordCoding
-    private let catalog: GrainCatalog
+    let catalog: GrainCatalog
     let partitioner: Partitioner
     private let logger: Logger
     let network: (any SiloNetwork)?
@@ -552,6 +552,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
     private func answer(
         _ request: GrainCallRequest, message: SiloMessage, partitions: SiloPartitions
     ) async throws(OrchestraError) -> GrainCallReply {
+        try message.authorize(request.caller)
         switch message {
         case .release(let release): return try ReleaseReply(isReleased: await partitions.release(release)).reply()
         case .describePartitions:

@@ -12,11 +12,11 @@ import Testing
     ) async throws {
         var routes = Routes()
         routes.page("/things") { Array("[]".utf8) }
-        routes.post("/things", Endpoint("make")) { _, _ in Response.json(.created, .object([])) }
-        routes.delete("/things/{id}", Endpoint("drop")) { _, context in
+        routes.post("/things", Endpoint(public: "make")) { _, _ in Response.json(.created, .object([])) }
+        routes.delete("/things/{id}", Endpoint(public: "drop")) { _, context in
             Response.json(.ok, .object([("id", .string(context.parameters.get("id") ?? ""))]))
         }
-        routes.get("/large", Endpoint("large")) { _, _ in Response.json(.ok, text: SlowReader.text) }
+        routes.get("/large", Endpoint(public: "large")) { _, _ in Response.json(.ok, text: SlowReader.text) }
         var limits = HTTPPort.Limits(maximumConnections: 8, idleTimeout: idleTimeout)
         limits.keepsConnections = keepsConnections
         let port = HTTPPort(host: "127.0.0.1", port: 0, limits: limits, routes: routes, logger: quiet)
