@@ -130,23 +130,19 @@ package struct ConversationFollower: Sendable {
     private func readTranscript(into updates: Updates.Continuation) async throws {
         var next: Int = first
         var version: UInt64? = nil
-        var reported: Set<ConversationEvent> = []
+        var approvals = PendingApprovalFeed(listener.workflow)
+        var reportedDelay: String?
         let members = MemberListeners(of: listener) { await submit(.entries([], [$0]), to: updates) }
         defer { members.cancel() }
         while true {
-            let (status, page, current, pending) = try await retryingOutages { [next, version] in
+            let (status, page, current) = try await retryingOutages { [next, version] in
                 // The status is read first, so that no entry can follow a status that is final.
                 let (status, current) = try await listener.workflow.query(
                     GetStatus(), timeout: .seconds(30), newerThan: version)
                 var page = try await listener.workflow.elements(of: ConversationEntry.list, from: next).page
                 page.elements = try await listener.blobs.loadingMessages(
                     of: page.elements, limit: ConversationFollower.maximumLoadedSize)
-                let requests = page.next == nil ? try await listener.workflow.query(GetPendingApprovals()).value : []
-                let delay = status.isFinished ? nil : status.error.map(ConversationEvent.delayed)
-                return (
-                    status, page, current,
-                    requests.map(ConversationEvent.approvalRequested) + [delay].compactMap(\.self)
-                )
+                return (status, page, current)
             }
             // A follower that catches up needs only the messages of members that have ended.
             let ended = Set(page.elements.compactMap(\.asMember).filter(\.hasEnded).map(\.workflowID))
@@ -154,11 +150,24 @@ package struct ConversationFollower: Sendable {
                 await members.follow(entry, skipping: version == nil ? ended : [])
                 await submit(.entries([entry], []), to: updates)
             }
-            await submit(.entries([], pending.filter { !reported.contains($0) }), to: updates)
+            var events: [ConversationEvent] = []
+            if page.next == nil {
+                let (feed, requests) = try await retryingOutages { [approvals] in
+                    var feed = approvals
+                    let requests = try await feed.next(waitingUpTo: nil)
+                    return (feed, requests)
+                }
+                approvals = feed
+                events = requests.map(ConversationEvent.approvalRequested)
+            }
+            let delay = status.isFinished ? nil : status.error
+            if let delay, delay != reportedDelay { events.append(.delayed(delay)) }
+            reportedDelay = delay
+            await submit(.entries([], events), to: updates)
             if status.isFinished, page.next == nil { return }
             next += page.elements.count
             version = page.next == nil ? current : nil
-            reported = Set(pending)
+
         }
     }
 }

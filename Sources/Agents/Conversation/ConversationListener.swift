@@ -21,6 +21,8 @@ struct ConversationListener: Sendable {
     private let onEvent: EventHandler?
     let includesReasoning: Bool
     let blobs: TenantBlobs
+    /// Whether the listener follows a team's member. The team's listener reports the approval requests of all members.
+    private var isForMember = false
 
     init(
         _ cluster: OrchestraClient, _ id: String, until end: ContinuousClock.Instant, includesReasoning: Bool,
@@ -41,8 +43,9 @@ struct ConversationListener: Sendable {
     func listener(ofMember id: String, onEvent: @escaping EventHandler) async throws(OrchestraError)
         -> ConversationListener?
     {
-        let member = try ConversationListener(
+        var member = try ConversationListener(
             cluster, id, until: end, includesReasoning: includesReasoning, onEvent: onEvent)
+        member.isForMember = true
         var version: UInt64?
         while true {
             do throws(OrchestraError) {
@@ -64,7 +67,8 @@ struct ConversationListener: Sendable {
 
     /// The readers that ``answer(to:from:)`` starts.
     var readers: Set<ListenerScope.Reader> {
-        reportsEvents ? [.transcript, .tokens, .approvals, .status] : [.transcript]
+        guard reportsEvents else { return [.transcript] }
+        return isForMember ? [.transcript, .tokens, .status] : [.transcript, .tokens, .approvals, .status]
     }
 
     /// Subscribes to the token stream if there is an event handler. Call this method before sending the message.
@@ -108,21 +112,16 @@ struct ConversationListener: Sendable {
                     }
                 }
                 group.addTask { await self.renewSubscription() }
-                group.addTask {
-                    var known: Set<String> = []
-                    await self.follow(GetPendingApprovals(), as: .approvals) { requests in
-                        for request in requests where known.insert(request.id).inserted {
-                            continuation.yield(.event(.approvalRequested(request)))
+                if !isForMember {
+                    group.addTask {
+                        await ListenerScope.read(as: .approvals) {
+                            await self.readApprovals { continuation.yield(.event(.approvalRequested($0))) }
                         }
                     }
                 }
                 group.addTask {
-                    var known: Set<String> = []
-                    await self.follow(GetStatus(), as: .status) { status in
-                        guard !status.isFinished, let reason = status.error, known.insert(reason).inserted else {
-                            return
-                        }
-                        continuation.yield(.event(.delayed(reason)))
+                    await ListenerScope.read(as: .status) {
+                        await self.readDelays { continuation.yield(.event(.delayed($0))) }
                     }
                 }
             }
@@ -238,22 +237,37 @@ struct ConversationListener: Sendable {
         }
     }
 
-    /// Runs a query on the workflow now, and again after each change.
-    private func follow<Query: GrainQuery>(
-        _ query: Query, as reader: ListenerScope.Reader, _ receive: (Query.Reply) -> Void
-    ) async {
-        await ListenerScope.read(as: reader) { await self.poll(query, receive) }
+    /// Reports each approval request of the conversation and its descendants once.
+    private func readApprovals(_ receive: (ApprovalRequest) -> Void) async {
+        var feed = PendingApprovalFeed(workflow)
+        var known: Set<String> = []
+        await repeatUntilCancelled {
+            for request in try await feed.next(waitingUpTo: .seconds(30)) where known.insert(request.id).inserted {
+                receive(request)
+            }
+        }
     }
 
-    private func poll<Query: GrainQuery>(_ query: Query, _ receive: (Query.Reply) -> Void) async {
+    /// Reports each reason for a delay once.
+    private func readDelays(_ receive: (String) -> Void) async {
         var version: UInt64?
+        var known: Set<String> = []
+        await repeatUntilCancelled {
+            let (status, current) = try await workflow.query(GetStatus(), timeout: .seconds(30), newerThan: version)
+            version = current
+            if !status.isFinished, let reason = status.error, known.insert(reason).inserted { receive(reason) }
+        }
+    }
+
+    private func repeatUntilCancelled(_ poll: () async throws -> Void) async {
         while !Task.isCancelled {
-            do throws(OrchestraError) {
-                let answer = try await workflow.query(query, timeout: .seconds(30), newerThan: version)
-                version = answer.version
-                receive(answer.value)
+            do {
+                try await poll()
             } catch {
-                if error.code != .deadlineExceeded { try? await Task.sleep(for: .milliseconds(250)) }
+                // The workflow has not started, or its silo is unavailable. Cancellation ends the pause and the loop.
+                if (error as? OrchestraError)?.code != .deadlineExceeded {
+                    try? await Task.sleep(for: .milliseconds(250))
+                }
             }
         }
     }

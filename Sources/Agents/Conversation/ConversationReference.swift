@@ -39,8 +39,8 @@ public enum ConversationEvent: Sendable, Hashable {
     case message(ChatMessage)
     /// The agent is delayed for the given reason, such as an unavailable model. The step is being retried.
     case delayed(String)
-    /// The agent is waiting for an approval. Respond with `WorkflowHandle.submitApproval(_:_:timeout:)`. The request
-    /// also appears among the pending approvals.
+    /// The agent, or an agent or team that works for it, is waiting for an approval. Respond with
+    /// `OrchestraClient.submitApproval(_:_:timeout:)`. The request also appears among the pending approvals.
     case approvalRequested(ApprovalRequest)
     /// An event of the team member with the given name: its text, reasoning, restarts, tool calls or messages.
     ///

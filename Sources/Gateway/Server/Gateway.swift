@@ -136,6 +136,7 @@ package final class Gateway: Service {
             knowledge: KnowledgeEndpoint(traces: traces),
             operations: OperationEndpoint(limits: limits, accepted: accepted),
             inspection: InspectionEndpoint(limits: limits),
+            decisions: DecisionEndpoint(limits: limits),
             evaluations: EvaluationEndpoint(agents: allAgents, handlers: Set(pools.keys)),
             toolControls: ToolEndpoint(agents: allAgents),
             sockets: SocketEndpoint(services),

@@ -31,6 +31,7 @@ struct GatewayAPI: Sendable {
     let knowledge: KnowledgeEndpoint
     let operations: OperationEndpoint
     let inspection: InspectionEndpoint
+    let decisions: DecisionEndpoint
     let evaluations: EvaluationEndpoint
     let toolControls: ToolEndpoint
     let sockets: SocketEndpoint
@@ -50,6 +51,7 @@ struct GatewayAPI: Sendable {
         knowledge.add(to: &routes)
         operations.add(to: &routes)
         inspection.add(to: &routes)
+        decisions.add(to: &routes)
         evaluations.add(to: &routes)
         toolControls.add(to: &routes)
         // OpenAPI cannot describe a WebSocket protocol, so this endpoint is not in the document.
@@ -218,7 +220,8 @@ struct GatewayAPI: Sendable {
         routes.get(
             "/v1/conversations/{id}",
             Endpoint(
-                "conversation", summary: "Returns a conversation's messages, token usage and middleware decisions.",
+                "conversation",
+                summary: "Returns a conversation's messages, token usage, approvals and middleware decisions.",
                 for: .readWorkflows, or: GatewayAPI.readers,
                 parameters: [.flag("reasoning", "Whether to include the model's reasoning.")]),
             handler: conversations.show)

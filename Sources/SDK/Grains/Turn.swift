@@ -46,6 +46,8 @@ public struct Turn: Sendable {
     /// The priority and the fairness key that the children of a workflow inherit.
     package var childScheduling: (priority: Int32, fairnessKey: String) = (0, "")
 
+    /// The encoded approval decisions that the children of a workflow inherit after a reset or a fork.
+    package var childDecisions: String?
     package var environment: TurnEnvironment
     package var calls: TurnCalls?
     package var lists: TurnLists

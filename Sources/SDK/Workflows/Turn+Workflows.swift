@@ -41,7 +41,8 @@ extension Turn {
         let event = WorkflowStartEvent(
             workflowId: id, workflow: workflow, input: input.text, acceptedAt: now, gateway: "",
             traceParent: traceParent(ofStep: parent), inputIsJSON: input.isJSON, parent: parent.description,
-            caller: identity.recorded, priority: childScheduling.priority, fairnessKey: childScheduling.fairnessKey)
+            caller: identity.recorded, priority: childScheduling.priority, fairnessKey: childScheduling.fairnessKey,
+            pastDecisions: childDecisions)
         try append(
             OutgoingRecord(
                 topic: Topics.workflowStartEvents, key: resolve(id, acrossTenants: true),

@@ -187,6 +187,17 @@ public struct WorkflowHandle<W: Workflow>: Sendable {
         _ = try await grain.send(SubmitApproval(step: number, approval))
     }
 
+    /// Returns the decisions on the approval requests of the workflow and its descendants, oldest first.
+    ///
+    /// They outlast continue-as-new and resets, and remain for as long as the workflow is retained.
+    ///
+    /// - Throws: `OrchestraError` with `notFound` if the workflow does not exist.
+    public func decisions() async throws(OrchestraError) -> [PastDecision] {
+        // The log of an unknown workflow is empty, but this query fails with `notFound`.
+        _ = try await grain.query(GetSummary())
+        return try await grain.decisions()
+    }
+
     /// Cancels the workflow, so that its pending steps throw `CancellationError`. A finished workflow is left
     /// unchanged.
     ///
@@ -302,10 +313,12 @@ extension GrainReference<WorkflowGrain> {
             result.caller = nil
             return result
         }
+        let decisions = PastDecision.all(
+            in: entries, of: self.id.key, logged: try await self.decisions(), since: original.startedAt)
         let start = StartWorkflow(
             workflow: original.workflow, input: input ?? entries.first?.input ?? .empty,
             known: known, inputIsStored: input == nil, origin: "\(self.id.key)/\(step)",
-            decisions: PastDecision.all(in: entries, of: self.id.key), requesters: owner.requesters)
+            decisions: decisions, requesters: owner.requesters)
         let key = try Tenant(owning: self.id.key).resolve(id ?? UUID().uuidString.lowercased())
         let new = GrainReference(id: try GrainID(type: WorkflowGrain.type, key: key), handler: handler)
         _ = try await new.send(start, timeout: timeout)

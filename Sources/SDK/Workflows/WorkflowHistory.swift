@@ -20,6 +20,22 @@ package struct WorkflowHistory: Sendable {
     package var snapshot: WorkflowSnapshot
     package var input: Payload
     package var steps: [Step] = []
+    fileprivate var entries: [JournalEntry]
+
+    /// Returns the steps that a reset or a fork from a step runs again.
+    ///
+    /// - Throws: The same errors as the reset.
+    package func steps(repeatedFrom step: String) throws(OrchestraError) -> [Step] {
+        let kept = Set(try InheritedResults.results(before: step, entries).map(\.step))
+        return steps.filter { !kept.contains($0.request.name) }
+    }
+
+    /// Returns the decisions that a reset or a fork shows to approvers.
+    ///
+    /// - Parameter logged: The decisions from the workflow's log.
+    package func pastDecisions(logged: [PastDecision]) -> [PastDecision] {
+        PastDecision.all(in: entries, of: snapshot.workflowID, logged: logged, since: snapshot.startedAt)
+    }
 }
 
 extension OrchestraClient {
@@ -31,7 +47,8 @@ extension OrchestraClient {
         let first = try await workflow.query(GetReplayOrigin()).value.firstEntry
         let entries = try await workflow.journal(from: first, timeout: .seconds(30))
         var history = WorkflowHistory(
-            snapshot: try await workflow.query(GetStatus()).value, input: entries.first?.input ?? .empty)
+            snapshot: try await workflow.query(GetStatus()).value, input: entries.first?.input ?? .empty,
+            entries: entries)
         let ends = Dictionary(entries.compactMap(\.completion).map { ($0.step, $0) }) { _, last in last }
         for request in entries.compactMap(\.step) {
             let end = ends[request.name]

@@ -146,6 +146,8 @@ struct GetForkOrigin: GrainQuery {
         var workflow: String
         /// The encoded identity that has started the workflow.
         var owner: String?
+        /// The time at which the current execution has started.
+        var startedAt: Timestamp
     }
 }
 

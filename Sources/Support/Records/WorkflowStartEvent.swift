@@ -27,7 +27,8 @@ public struct WorkflowStartEvent: AvroRecord {
             {"name": "startAt", "type": ["null", {"type": "long", "logicalType": "timestamp-millis"}], "default": null, "doc": "The time at which the workflow starts, or null to start immediately."},
             {"name": "caller", "type": ["null", "string"], "default": null, "doc": "The identity that started the workflow, as a JSON object. Other producers leave it null, and the workflow runs as the configured service identity."},
             {"name": "priority", "type": "int", "default": 0, "doc": "The priority that the workflow has unless it sets its own: 1 is high, 0 is normal and -1 is low."},
-            {"name": "fairnessKey", "type": "string", "default": "", "doc": "The fairness key that the workflow has unless it sets its own."}
+            {"name": "fairnessKey", "type": "string", "default": "", "doc": "The fairness key that the workflow has unless it sets its own."},
+            {"name": "pastDecisions", "type": ["null", "string"], "default": null, "doc": "For a child of a workflow that was reset or forked, the earlier approval decisions as a JSON array. Other producers leave it null."}
           ]
         }
         """#
@@ -59,6 +60,9 @@ public struct WorkflowStartEvent: AvroRecord {
     public var priority: Int32
     /// The fairness key that the workflow has unless it sets its own.
     public var fairnessKey: String
+    /// For a child of a workflow that was reset or forked, the earlier approval decisions as a JSON array. Other
+    /// producers leave it null.
+    public var pastDecisions: String?
 
     public init(
         workflowId: String,
@@ -73,7 +77,8 @@ public struct WorkflowStartEvent: AvroRecord {
         startAt: Timestamp? = nil,
         caller: String? = nil,
         priority: Int32 = 0,
-        fairnessKey: String = ""
+        fairnessKey: String = "",
+        pastDecisions: String? = nil
     ) {
         self.workflowId = workflowId
         self.workflow = workflow
@@ -88,6 +93,7 @@ public struct WorkflowStartEvent: AvroRecord {
         self.caller = caller
         self.priority = priority
         self.fairnessKey = fairnessKey
+        self.pastDecisions = pastDecisions
     }
 
     public init(from reader: inout AvroReader) throws(AvroError) {
@@ -104,6 +110,7 @@ public struct WorkflowStartEvent: AvroRecord {
         caller = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
         priority = try reader.readInt()
         fairnessKey = try reader.readString()
+        pastDecisions = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
     }
 
     public func write(to writer: inout AvroWriter) {
@@ -120,6 +127,7 @@ public struct WorkflowStartEvent: AvroRecord {
         writer.writeOptional(caller, nullBranch: 0) { writer, value in writer.writeString(value) }
         writer.writeInt(priority)
         writer.writeString(fairnessKey)
+        writer.writeOptional(pastDecisions, nullBranch: 0) { writer, value in writer.writeString(value) }
     }
 
     public init(resolving value: AvroValue) throws(AvroError) {
@@ -136,5 +144,6 @@ public struct WorkflowStartEvent: AvroRecord {
         caller = try value.field("caller") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
         priority = try value.field("priority") { value throws(AvroError) in try value.intValue() }
         fairnessKey = try value.field("fairnessKey") { value throws(AvroError) in try value.stringValue() }
+        pastDecisions = try value.field("pastDecisions") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
     }
 }

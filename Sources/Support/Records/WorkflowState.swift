@@ -82,6 +82,7 @@ package struct WorkflowState: AvroRecord {
             {"name": "runId", "type": "string", "default": "", "doc": "Distinguishes this run from earlier ones with the same workflow id. It is part of each task id."},
             {"name": "owner", "type": ["null", "string"], "default": null, "doc": "The identity that started the workflow, as a JSON object."},
             {"name": "ownerId", "type": ["null", "string"], "default": null, "doc": "The owner id of that identity."},
+            {"name": "copiedUsers", "type": {"type": "array", "items": "string"}, "default": [], "doc": "The requester ids of the other users whose data the workflow has copied, as a fork does."},
             {"name": "caller", "type": ["null", "string"], "default": null, "doc": "The identity under which steps run if it is not the owner, such as the sender of a conversation's current message."},
             {"name": "pastDecisions", "type": ["null", "int"], "default": null, "doc": "The journal index of the decisions that were made before a reset or fork."},
             {"name": "carriesApproval", "type": "boolean", "default": false, "doc": "Whether the output may represent an approval that is not tied to a single step. A parent must not reuse such an output."},
@@ -125,6 +126,8 @@ package struct WorkflowState: AvroRecord {
     package var owner: String?
     /// The owner id of that identity.
     package var ownerId: String?
+    /// The requester ids of the other users whose data the workflow has copied, as a fork does.
+    package var copiedUsers: [String]
     /// The identity under which steps run if it is not the owner, such as the sender of a conversation's current
     /// message.
     package var caller: String?
@@ -168,6 +171,7 @@ package struct WorkflowState: AvroRecord {
         runId: String = "",
         owner: String? = nil,
         ownerId: String? = nil,
+        copiedUsers: [String] = [],
         caller: String? = nil,
         pastDecisions: Int32? = nil,
         carriesApproval: Bool = false,
@@ -196,6 +200,7 @@ package struct WorkflowState: AvroRecord {
         self.runId = runId
         self.owner = owner
         self.ownerId = ownerId
+        self.copiedUsers = copiedUsers
         self.caller = caller
         self.pastDecisions = pastDecisions
         self.carriesApproval = carriesApproval
@@ -226,6 +231,7 @@ package struct WorkflowState: AvroRecord {
         runId = try reader.readString()
         owner = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
         ownerId = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
+        copiedUsers = try reader.readArray { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
         caller = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
         pastDecisions = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readInt() }
         carriesApproval = try reader.readBoolean()
@@ -256,6 +262,7 @@ package struct WorkflowState: AvroRecord {
         writer.writeString(runId)
         writer.writeOptional(owner, nullBranch: 0) { writer, value in writer.writeString(value) }
         writer.writeOptional(ownerId, nullBranch: 0) { writer, value in writer.writeString(value) }
+        writer.writeArray(copiedUsers) { writer, value in writer.writeString(value) }
         writer.writeOptional(caller, nullBranch: 0) { writer, value in writer.writeString(value) }
         writer.writeOptional(pastDecisions, nullBranch: 0) { writer, value in writer.writeInt(value) }
         writer.writeBoolean(carriesApproval)
@@ -286,6 +293,7 @@ package struct WorkflowState: AvroRecord {
         runId = try value.field("runId") { value throws(AvroError) in try value.stringValue() }
         owner = try value.field("owner") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
         ownerId = try value.field("ownerId") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
+        copiedUsers = try value.field("copiedUsers") { value throws(AvroError) in try value.arrayValue { value throws(AvroError) in try value.stringValue() } }
         caller = try value.field("caller") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
         pastDecisions = try value.field("pastDecisions") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.intValue() } }
         carriesApproval = try value.field("carriesApproval") { value throws(AvroError) in try value.booleanValue() }

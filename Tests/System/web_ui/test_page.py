@@ -38,14 +38,20 @@ class TestPage(PageCase):
         expect(page.get_by_label("Result")).to_contain_text("facts(")
         page.get_by_role("button", name="draft").click()
         page.get_by_role("button", name="Fork from this step").click()
+        expect(page.get_by_role("dialog").get_by_role("list", name="Earlier decisions")).to_contain_text("Approved")
+        page.get_by_role("button", name="Start the fork").click()
         # The earlier decision repeats the title, so only an exact match finds the new request.
         expect(page.get_by_text("Publish?", exact=True)).to_be_visible()
         expect(page.get_by_role("list", name="Earlier decisions")).to_have_count(1)
         page.get_by_role("button", name="draft").click()
+        page.get_by_role("button", name="Reset to this step").click()
+        expect(page.get_by_role("dialog")).to_contain_text("all later steps run again")
         with page.expect_response("**/reset") as reset:
-            page.get_by_role("button", name="Reset to this step").click()
+            page.get_by_role("button", name="Reset the run").click()
         assert reset.value.status == 200
         page.get_by_role("button", name="Cancel").click()
+        expect(page.locator("h1 + .state")).to_have_text("running")
+        page.get_by_role("button", name="Cancel the run").click()
         expect(page.locator("h1 + .state")).to_have_text("cancelled")
 
     def test_a_dead_letter_is_shown_and_replayed(self):

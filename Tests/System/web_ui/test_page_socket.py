@@ -290,6 +290,7 @@ class TestPageSocket(BrowserCase):
         expect(page.locator("body")).not_to_contain_text("whsec_")
         assert [one["topics"] for one in self.session()["subscriptions"]] == [["memo", "order.*"]]
         page.get_by_role("button", name="Delete memo").click()
+        page.get_by_role("dialog").get_by_role("button", name="Delete").click()
         expect(page.get_by_text("No subscriptions.")).to_be_visible()
 
     def test_a_link_code_is_shown_and_an_account_is_unlinked(self):
@@ -312,6 +313,7 @@ class TestPageSocket(BrowserCase):
         expect(page.get_by_role("dialog")).to_contain_text("/link")
         page.get_by_role("button", name="Close").click()
         page.get_by_role("button", name="Unlink discord:42").click()
+        page.get_by_role("dialog").get_by_role("button", name="Unlink").click()
         expect(page.get_by_text("No linked accounts.")).to_be_visible()
 
     def test_a_full_inbox_on_every_screen(self):

@@ -36,6 +36,8 @@ extension API {
         var messages: [Message]
         var usage: Usage
         var decisions: [MiddlewareVerdict]
+        /// The decisions on the approval requests of the conversation and of the agents that it has called.
+        var approvals: [PastDecision]
     }
 
     /// A message of a conversation.

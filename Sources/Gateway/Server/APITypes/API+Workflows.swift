@@ -1,3 +1,4 @@
+import OrchestraAgents
 package import OrchestraCore
 import OrchestraWorkflows
 
@@ -189,6 +190,36 @@ extension Approval {
             self.init(
                 isApproved: request.decision == .approve, note: request.note, edited: request.edited,
                 decidedBy: request.by)
+        }
+    }
+}
+
+extension API {
+    struct DecisionList: APIValue {
+        var decisions: [PastDecision]
+        /// The value of `after` for the next page.
+        @Nullable var next: Int?
+    }
+
+    struct ResetPreview: APIValue {
+        struct Effect: APIValue {
+            var workflowId: String
+            var step: String
+            var kind: OrchestraAgents.ResetPreview.RepeatedEffect.Kind
+            var target: String
+            var input: String
+        }
+
+        var decisions: [PastDecision]
+        var effects: [Effect]
+        var incomplete: Bool
+
+        init(_ preview: OrchestraAgents.ResetPreview) {
+            decisions = preview.decisions.map(PastDecision.init)
+            effects = preview.effects.map {
+                Effect(workflowId: $0.workflowID, step: $0.step, kind: $0.kind, target: $0.target, input: $0.input)
+            }
+            incomplete = preview.isIncomplete
         }
     }
 }

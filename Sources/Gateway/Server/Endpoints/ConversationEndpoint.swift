@@ -2,6 +2,7 @@ import HTTPTypes
 import Hummingbird
 import OrchestraAgents
 import OrchestraCore
+import OrchestraGrains
 import OrchestraKernel
 import OrchestraModels
 import OrchestraTransport
@@ -41,8 +42,11 @@ struct ConversationEndpoint: Sendable {
         let verdicts = decisions.map {
             API.MiddlewareVerdict(middleware: $0.middleware, stage: $0.stage, decision: $0.decision, reason: $0.reason)
         }
+        let approvals = try await calls.cluster.grain(WorkflowGrain.self, key: id).decisions()
         return try Reply(
-            API.Transcript(messages: messages.map(API.Message.init(_:)), usage: API.Usage(usage), decisions: verdicts))
+            API.Transcript(
+                messages: messages.map(API.Message.init(_:)), usage: API.Usage(usage), decisions: verdicts,
+                approvals: approvals.map(API.PastDecision.init)))
     }
 
     /// A message from a caller.

@@ -54,6 +54,9 @@ struct EventEndpoint: Sendable {
             }
         } catch let error as OrchestraError where error.code == .deadlineExceeded {
             return nil
+        } catch let error as OrchestraError where error.code == .unauthorized && time > .zero {
+            // The stream checks the credential next, and then ends normally.
+            return nil
         } catch let error as OrchestraError where error.code == .unavailable && time > .zero {
             // The owner is unavailable. Wait for another silo to take over.
             try await cancelWhenGracefulShutdown { try await Task.sleep(for: .milliseconds(250)) }

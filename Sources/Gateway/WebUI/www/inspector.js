@@ -123,7 +123,7 @@ function draw(root, view) {
         root.workflow === 'evaluation' && h('a', {href: `#/evaluations/${encodeURIComponent(id)}`}, 'View the report'),
         action('Export as a test fixture', () => download(`${workflowPath(id)}/fixture`, `${id}.json`), {'data-key': 'export'}),
         root.status === 'suspended' && action('Resume', () => post('resume'), {'data-key': 'resume'}),
-        !isOver(root) && action('Cancel', () => post('cancel'), {class: 'danger', 'data-key': 'cancel'})),
+        !isOver(root) && action('Cancel', () => confirmCancellation(() => post('cancel')), {class: 'danger', 'data-key': 'cancel'})),
       facts({
         ID: id, Agent: agent, User: root.owner, Accepted: ago(acceptedAt), Starts: root.status === 'scheduled' && new Date(startedAt).toLocaleString(),
         Duration: finishedAt && span((Date.parse(finishedAt) - Date.parse(startedAt)) / 1000), 'Model calls': calls.length, Tokens: usage.tokens, Cost: usage.cost,
@@ -187,11 +187,8 @@ function drawDetail(workflow, step, key, view) {
     !call && step.output !== undefined && block('Result', prettyText(pretty(step.output))),
     // Only its parent can run a subagent call.
     !step.isEarlier && step.status !== 'waiting' && workflow.status !== 'cancelled' && workflow.workflow !== 'consultation' && h('div', {class: 'row'},
-      action('Reset to this step', () => api(`${workflowPath(id)}/reset`, {method: 'POST', body: {to: step.name}}).then(() => {
-        view.finished.clear();
-        return view.reload().catch(() => {});
-      }), {title: 'Runs this step and all later steps again', 'data-key': `reset ${key}`}),
-      action('Fork from this step', () => fork(id, step.name), {title: 'Starts a new workflow that reuses the results of the earlier steps', 'data-key': `fork ${key}`}),
+      action('Reset to this step', () => confirmReset(id, step.name, view), {title: 'Runs this step and all later steps again', 'data-key': `reset ${key}`}),
+      action('Fork from this step', () => confirmFork(id, step.name), {title: 'Starts a new workflow that reuses the results of the earlier steps', 'data-key': `fork ${key}`}),
       action('Edit the input and fork', () => editAndFork(id, step.name), {'data-key': `edit ${key}`})));
 }
 
@@ -208,7 +205,39 @@ async function drawExchange(id, call, view) {
   ];
 }
 
-// MARK: Forks
+// MARK: Cancellations, resets and forks
+
+function confirmCancellation(cancel) {
+  return formDialog('Cancel this run?', h('p', {}, 'Its pending steps and approval requests end. A cancelled run cannot be resumed or reset.'),
+    'Cancel the run', cancel, {class: 'danger'});
+}
+
+/// Shows the earlier decisions of a run, and the side effects that could repeat from a step.
+async function consequences(id, step) {
+  const {decisions, effects, incomplete} = await api(`${workflowPath(id)}/steps/${encodeURIComponent(step)}/reset-preview`);
+  const describe = effect => h('li', {}, h('strong', {}, effect.target), ` (${effect.kind}) `, effect.input && h('code', {}, effect.input.slice(0, 300)));
+  return [
+    decisions.length > 0 && [h('h3', {}, 'Earlier decisions'), pastDecisions(decisions)],
+    effects.length > 0
+      ? [h('h3', {}, 'Side effects that could repeat'), h('ul', {'aria-label': 'Side effects that could repeat'}, effects.map(describe))]
+      : h('p', {class: 'muted'}, 'None of the steps that run again has had a side effect.'),
+    incomplete && h('p', {class: 'failed'}, 'The run has more steps than this list shows.'),
+  ];
+}
+
+async function confirmReset(id, step, view) {
+  const text = h('p', {}, `The step “${step}” and all later steps run again.`);
+  await formDialog('Reset this run?', [text, await consequences(id, step)], 'Reset the run', async () => {
+    await api(`${workflowPath(id)}/reset`, {method: 'POST', body: {to: step}});
+    view.finished.clear();
+    await view.reload().catch(() => {});
+  }, {class: 'danger'});
+}
+
+async function confirmFork(id, step) {
+  const text = h('p', {}, `A new run starts from the step “${step}”. Its tools and activities have effects.`);
+  await formDialog('Fork this run?', [text, await consequences(id, step)], 'Start the fork', () => fork(id, step));
+}
 
 async function fork(id, from, input) {
   const which = JSON.stringify([id, from, input]);
@@ -223,7 +252,7 @@ async function editAndFork(id, from) {
   const {input} = await api(`${workflowPath(id)}/inputs`), text = h('textarea', {class: 'grows code'}, pretty(input));
   await formDialog('Edit the input and fork', [
     h('p', {class: 'muted'}, 'The fork is a real run, so its tools and activities have effects. An earlier step runs again if its input changes.'),
-    h('label', {}, 'Input', text),
+    h('label', {}, 'Input', text), await consequences(id, from),
   ], 'Fork', () => fork(id, from, typeof input === 'string' ? text.value : JSON.parse(text.value)));
 }
 

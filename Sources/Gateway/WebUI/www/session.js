@@ -1,5 +1,5 @@
 // The user's session: notifications, subscriptions and linked accounts.
-import {action, ago, api, dialog, h, heading, newID, poll, show, withDraft} from './base.js';
+import {action, ago, api, dialog, formDialog, h, heading, newID, poll, show, withDraft} from './base.js';
 import {request, stream} from './socket.js';
 
 const maximumNotifications = 50;
@@ -131,10 +131,10 @@ function settings(reload) {
       reveal('Link code', code, ['In Discord, run the command ', h('code', {}, '/link'),
         ` and enter this code. It works once and expires ${ago(expiresAt)}. Do not share it, because the linked account can act as you.`]);
     }))));
-  const remove = (label, name, path) => action(label, async () => {
+  const remove = (label, name, path) => action(label, () => formDialog(`${label} ${name}?`, h('p', {}, 'This cannot be undone.'), label, async () => {
     await api(`/v1/me/${path}`, {method: 'DELETE'});
     await reload();
-  }, {class: 'danger', 'aria-label': `${label} ${name}`, 'data-key': path});
+  }, {class: 'danger'}), {class: 'danger', 'aria-label': `${label} ${name}`, 'data-key': path});
   const list = (label, rows, fallback) => rows.length ? h('ul', {class: 'items', 'aria-label': label}, rows) : h('p', {class: 'muted'}, fallback);
   let shown;
   return {element, update({subscriptions, identities}) {

@@ -1,5 +1,6 @@
 public import ArgumentParser
 import Foundation
+import OrchestraAgents
 import OrchestraCore
 import OrchestraGrains
 import OrchestraNode
@@ -254,9 +255,15 @@ struct ResetWorkflowCommand: AsyncParsableCommand {
     @Option(help: ArgumentHelp("The first step to repeat. Earlier steps keep their results.", valueName: "step"))
     var to: String
 
+    @Flag(help: "Print the earlier decisions and the side effects that could repeat, and change nothing.")
+    var dryRun = false
+
     @OptionGroup var cluster: SiloOptions
 
     func run() async throws {
+        guard !dryRun else {
+            return Console.print(try await cluster.client().previewReset(of: workflow.id, to: to).consoleText)
+        }
         Console.print(
             try await workflow.connect(cluster).send(ResetWorkflow(to: to), timeout: cluster.timeLeft).statusLine)
     }

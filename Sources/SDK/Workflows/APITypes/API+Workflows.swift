@@ -178,7 +178,7 @@ extension API {
     }
 
     /// A decision that was made before the workflow was reset or forked.
-    struct PastDecision: APIValue {
+    package struct PastDecision: APIValue {
         var id: String
         var step: String
         var title: String
@@ -191,7 +191,7 @@ extension API {
         var decidedAt: Timestamp
         @Nullable var resolution: OutcomeResolution?
 
-        init(_ past: OrchestraWorkflows.PastDecision) {
+        package init(_ past: OrchestraWorkflows.PastDecision) {
             id = past.id
             step = past.step
             title = past.title

@@ -144,7 +144,7 @@ extension ApprovalContent {
     }
 }
 
-/// A decision that was made before a workflow was reset, or in the workflow that it was forked from.
+/// The record of a decision: who has decided what, and when.
 public struct PastDecision: Codable, Sendable, Hashable {
     /// The id of the approval request.
     public var id: String
@@ -160,33 +160,64 @@ public struct PastDecision: Codable, Sendable, Hashable {
     public var decidedAt: Timestamp
 
     private static let textLength = 2_000
-    /// Beyond this count the oldest approvals are dropped first, so that repeated resets cannot push a rejection out.
+    /// The number of decisions that an execution inherits.
     private static let maximumCount = 100
 
-    /// Collects the decisions in a run's journal, including those that the run inherited.
-    static func all(in entries: [JournalEntry], of workflow: String) -> [PastDecision] {
+    /// Records a decision on a request, or returns `nil` if the step is not an approval.
+    init?(_ approval: Approval, on request: StepRequest, id: StepID, at time: Timestamp) {
+        guard let content = ApprovalContent(json: request.input) else { return nil }
+        let length = PastDecision.textLength
+        self.id = id.description
+        step = request.name
+        title = content.title.truncated(toBytes: length)
+        details = content.details.truncated(toBytes: length)
+        decision = approval
+        decision.note = approval.note?.truncated(toBytes: length)
+        decision.edited = approval.edited?.truncated(toBytes: length)
+        decision.decidedBy = approval.decidedBy?.truncated(toBytes: length)
+        decidedAt = time
+    }
+
+    /// Returns whether the approver saw the same content, as far as it is recorded.
+    func isAbout(_ content: ApprovalContent) -> Bool {
+        !details.isEmpty && details == content.details.truncated(toBytes: PastDecision.textLength)
+    }
+
+    /// Collects the decisions that a reset or fork of an execution must show again, oldest first.
+    ///
+    /// - Parameters:
+    ///   - entries: The journal of the execution, which has its own decisions and those that it has inherited.
+    ///   - workflow: The workflow's id.
+    ///   - logged: The decisions from the workflow's log, which include those of its descendants.
+    ///   - start: The time at which the execution has started.
+    package static func all(
+        in entries: [JournalEntry], of workflow: String, logged: [PastDecision], since start: Timestamp
+    ) -> [PastDecision] {
         var decisions: [PastDecision] = []
         var requests: [String: StepRequest] = [:]
         for entry in entries {
             if case .decisionsInherited(let earlier) = entry { decisions += earlier }
             if let step = entry.step, step.kind == .approval { requests[step.name] = step }
+            // A step that has failed has no decision.
             guard let completion = entry.completion, completion.isInherited != true,
-                let request = requests[completion.step],
-                let content = ApprovalContent(json: request.input), var decision: Approval = try? completion.decoded()
+                let request = requests[completion.step], let approval: Approval = try? completion.decoded(),
+                let decision = PastDecision(
+                    approval, on: request, id: StepID(workflow: workflow, number: request.number),
+                    at: Timestamp(millisecondsSinceEpoch: completion.at))
             else { continue }
-            decision.note = decision.note?.truncated(toBytes: textLength)
-            decision.edited = decision.edited?.truncated(toBytes: textLength)
-            decision.decidedBy = decision.decidedBy?.truncated(toBytes: textLength)
-            decisions.append(
-                PastDecision(
-                    id: StepID(workflow: workflow, number: request.number).description, step: request.name,
-                    title: content.title.truncated(toBytes: textLength),
-                    details: content.details.truncated(toBytes: textLength), decision: decision,
-                    decidedAt: Timestamp(millisecondsSinceEpoch: completion.at)))
+            decisions.append(decision)
         }
-        while decisions.count > maximumCount {
+        let known = Set(decisions.map(\.id))
+        decisions += logged.filter { $0.decidedAt >= start && !known.contains($0.id) }
+        return limited(decisions.sorted { $0.decidedAt < $1.decidedAt }, to: maximumCount)
+    }
+
+    /// Drops the oldest approvals first, so that repeated resets cannot push a rejection out.
+    static func limited(_ all: [PastDecision], to count: Int) -> [PastDecision] {
+        var decisions = all
+        while decisions.count > count {
             // The earliest rejections are kept, because later ones may come from the user who keeps resetting.
-            decisions.remove(at: decisions.firstIndex(where: \.decision.isApproved) ?? maximumCount / 2)
+            decisions.remove(at: decisions.firstIndex(where: \.decision.isApproved) ?? count / 2)
         }
         return decisions
     }

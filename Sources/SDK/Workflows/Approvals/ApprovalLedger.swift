@@ -6,6 +6,8 @@ import OrchestraRecords
 struct ApprovalLedger: Sendable {
     /// The number of approval step names that a workflow remembers. Beyond it, every name counts as reused.
     private static let rememberedNames = 256
+    /// The number of earlier decisions that fit into a child's start event next to the largest input.
+    private static let decisionsPerChild = 20
 
     /// The hashes of the step names of all requests, and of those that earlier executions have made.
     private var names: [Int32]
@@ -56,6 +58,14 @@ struct ApprovalLedger: Sendable {
         // The decisions are only background for an approver, so an unreadable entry must not hide the request.
         guard case .decisionsInherited(let decisions) = try? JournalEntry(json: journal[index]) else { return [] }
         return decisions
+    }
+
+    /// Returns the latest inherited decisions as JSON, so that the requests of a child workflow show them too.
+    func decisionsForChild(_ turn: Turn) throws -> String? {
+        guard let pastDecisionsEntry,
+            case .decisionsInherited(let decisions) = try turn.journalEntry(pastDecisionsEntry)
+        else { return nil }
+        return try MessageCoding.text(PastDecision.limited(decisions, to: ApprovalLedger.decisionsPerChild))
     }
 
     /// Returns whether an earlier execution may have made a request with this step name.

@@ -52,6 +52,7 @@ public struct WorkflowGrain: Grain {
         Publishes(.agentTasks)
         DurableList.journal
         DurableList<JSONDocument>.written
+        DurableList.approvals
         BlobHolds.list
         WorkflowErasure.children
         WorkflowErasure.dependents
@@ -105,6 +106,10 @@ public struct WorkflowGrain: Grain {
             return NoReply()
         }
         Command(SubmitApproval.self) { grain, submission, turn in try await grain.decide(submission, &turn) }
+        Command(LogApproval.self) { grain, command, turn in
+            if !grain.workflow.isVacant { try grain.workflow.log(command.entry, &turn) }
+            return NoReply()
+        }
         Command(PermitDecision.self) { grain, decision, turn in
             try await grain.receive(decision, &turn)
             return NoReply()
@@ -152,7 +157,9 @@ public struct WorkflowGrain: Grain {
         }
         QueryHandler(GetForkOrigin.self, reading: .journal) { grain, _, context in
             try grain.workflow.checkExists(context.grain.key)
-            return GetForkOrigin.Reply(workflow: grain.workflow.name, owner: grain.workflow.access.encodedOwner)
+            return GetForkOrigin.Reply(
+                workflow: grain.workflow.name, owner: grain.workflow.access.encodedOwner,
+                startedAt: grain.workflow.startedAt)
         }
         Query(GetRunID.self) { grain, _, context in
             try grain.workflow.checkExists(context.grain.key)

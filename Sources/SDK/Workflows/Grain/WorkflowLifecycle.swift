@@ -162,7 +162,10 @@ extension WorkflowGrain {
             try turn.workflows.observer?.didStart(event.workflow, input: input, owner: owner, &turn)
         }
         if workflow.startedAt <= turn.now { execution.supervisor.preload(input: input) }
-        try workflow.approvals.inherit(command?.decisions ?? [], &turn)
+        let parentsDecisions = try event.pastDecisions.map {
+            try MessageCoding.decode([PastDecision].self, from: Bytes($0.utf8))
+        }
+        try workflow.approvals.inherit(command?.decisions ?? parentsDecisions ?? [], &turn)
         for completion in command?.known ?? [] { try execution.steps.inherited.add(completion, &turn) }
         if let signal = command?.signal { try execution.inbox.store(SignalInbox.prepared(signal, turn), &turn) }
         let end = try await execution.begin(&workflow, turn: &turn)
@@ -178,6 +181,7 @@ extension WorkflowGrain {
     private mutating func discardFinishedRun(_ turn: inout Turn) throws {
         // Readers and workers cache the written entries of an id, so they must never be replaced.
         guard turn.count(of: DurableList<JSONDocument>.written) == 0 else { throw WorkflowGrain.idInUse(turn.key) }
+        turn.removeAll(from: .approvals)
         turn.removeAll(from: .journal)
         turn.cancelReminder(WorkflowGrain.retentionReminder)
         try turn.releaseBlobs()
@@ -281,6 +285,8 @@ extension WorkflowGrain {
         let first = execution.firstEntry
         let entries = try await turn.journalEntries(from: Int(first))
         let inherited = try InheritedResults(before: step, in: entries, startingAt: first)
+        let decisions = PastDecision.all(
+            in: entries, of: turn.key, logged: try turn.latestDecisions(), since: workflow.startedAt)
         try workflow.access.addRequester(caller)
         try replaceExecution(reason: "The parent workflow was reset.", &turn)
         workflow.reopen()
@@ -290,7 +296,7 @@ extension WorkflowGrain {
         // The start entry is reused with its seed, so that the function generates the same random numbers for the
         // inherited steps.
         execution.firstEntry = Int32(try turn.record(entries.first { $0.input != nil } ?? .started(input: .empty)))
-        try workflow.approvals.inherit(PastDecision.all(in: entries, of: turn.key), &turn)
+        try workflow.approvals.inherit(decisions, &turn)
         let end = try await execution.begin(&workflow, turn: &turn)
         try conclude(end, &turn)
         turn.audit("reset", by: caller, details: ["step": step])
@@ -349,6 +355,7 @@ extension WorkflowGrain {
         try turn.releaseBlobs()
         turn.removeAll(from: .journal)
         turn.removeAll(from: DurableList<JSONDocument>.written)
+        turn.removeAll(from: .approvals)
         for reminder in [WorkflowGrain.retentionReminder, WorkflowGrain.idleReminder, WorkflowExecution.reminder] {
             turn.cancelReminder(reminder)
         }

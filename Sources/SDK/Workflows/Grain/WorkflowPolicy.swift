@@ -39,6 +39,7 @@ extension WorkflowGrain: BuiltInGrain {
             .query(GetForkOrigin.self, if: { try $0.authorizeRepetition($1) }),
 
             .list(DurableList<JSONDocument>.written, if: allowsWaiting),
+            .list(.approvals, if: allowsWaiting),
             .list(.journal, if: allows(.manage)),
         ], search: AccessRules.Search(all: .tenantReaders, own: [.run]))
 

@@ -77,6 +77,7 @@ struct WorkflowSteps: Sendable {
             ?? turn.now.advanced(by: .milliseconds(request.timeout ?? 0))
         var step = PendingStep(
             number: Int32(request.number), name: request.name, kind: request.kind, entry: entry, dueAt: deadline)
+        if request.mayHaveChild(after: nil) { turn.childDecisions = try workflow.approvals.decisionsForChild(turn) }
         if let result = try command.act?(&turn, request.number) { return Payload(text: result, isJSON: false) }
         switch request.kind {
         case .activity, .agent:
@@ -89,7 +90,7 @@ struct WorkflowSteps: Sendable {
             step.kind = .workflow
         case .approval:
             workflow.approvals.record(request)
-            try workflow.notifier.notify(.opened, of: step, &turn)
+            try workflow.report(.opened, of: step, &turn)
         case .admission:
             let id = TaskIDs(of: workflow, key: turn.key).id(ofStep: request.number)
             try workflow.permit.request(request, id: id, workflow: workflow.name, turn: &turn)
@@ -106,10 +107,10 @@ struct WorkflowSteps: Sendable {
     mutating func end(with completion: StepCompletion, in workflow: WorkflowInstance, turn: inout Turn) throws {
         guard let step = pending.remove(named: completion.step) else { return }
         workflow.tracer.trace(step, error: completion.failure?.code, turn)
-        // A step that has failed has no decision to announce.
-        if step.kind == .approval, let decision: Approval = try? completion.decoded() {
-            try workflow.notifier.notify(.decided(decision), of: step, &turn)
-        }
+        guard step.kind == .approval else { return }
+        // A step that has failed has no decision.
+        let decision: Approval? = try? completion.decoded()
+        try workflow.report(decision.map { .decided($0) } ?? .withdrawn, of: step, &turn)
     }
 
     /// Stops waiting for steps, and cancels the child workflows among them.
@@ -125,7 +126,7 @@ struct WorkflowSteps: Sendable {
             workflow.tracer.traceAbandoned(step, turn)
             if step.kind == .workflow { try cancelChild(step, reason: reason, of: workflow, turn: &turn) }
             // The workflow must be able to end in this turn, even if it has thousands of requests.
-            if step.kind == .approval, !turn.isFull() { try workflow.notifier.notify(.withdrawn, of: step, &turn) }
+            if step.kind == .approval, !turn.isFull() { try workflow.report(.withdrawn, of: step, &turn) }
         }
     }
 
@@ -195,7 +196,7 @@ struct WorkflowSteps: Sendable {
                     step.isExtended = false
                 }
                 if let escalated = pending[number: Int(step.number)] {
-                    try workflow.notifier.notify(.opened, of: escalated, &turn)
+                    try workflow.report(.opened, of: escalated, &turn)
                 }
                 return nil
             case .approve: return .success(try Payload(Approval.timeout(isApproved: true)))
