@@ -68,6 +68,9 @@ public struct Evaluation: Workflow, DerivedWorkflow, AdministrativeWorkflow {
         self.cases = cases
     }
 
+    /// The input has only the ids of conversations. The function registers those that it reads.
+    package var sources: [String] { [] }
+
     /// An evaluation has a low priority, so that it does not delay real conversations.
     public var scheduling: Scheduling { Scheduling(priority: .low) }
 

@@ -8,7 +8,7 @@ import OrchestraWorkflows
 enum BatchTask: Codable, Sendable {
     case count(sweeps: [Sweep])
     case apply(sweep: Sweep, after: GrainSearch.Place?)
-    /// Deletes the session and the private memories of a user.
+    /// Ends a user's grants, and deletes the user's session and private memories.
     case deleteOwnGrains(of: String)
     case deleteKnowledge
 
@@ -38,6 +38,7 @@ enum BatchTask: Codable, Sendable {
             outcome.report = page.report
             outcome.next = page.next
         case .deleteOwnGrains(let name):
+            try await cluster.revokeGrants(of: name)
             for user in Caller.identities(named: name, in: tenant) {
                 let session = try GrainID(type: SessionAddress.grainType, key: SessionAddress.key(of: user))
                 try await cluster.erase(.everything, in: session)

@@ -43,7 +43,7 @@ extension OrchestraClient {
     /// Starts to delete a user's workflows, conversations, memories and session, and the details of their effects.
     ///
     /// - Parameters:
-    ///   - user: The name of the API key, the token's subject or the external account.
+    ///   - user: The name of the API key, the token's subject or the external account. It may have a tenant's prefix.
     ///   - tenant: The tenant's name. The default is the client's tenant, or none.
     /// - Returns: The workflow that performs the deletion.
     /// - Throws: `OrchestraError` with `invalidArgument` for an invalid name, or with `forbidden` for a user without
@@ -52,7 +52,8 @@ extension OrchestraClient {
     public func deleteUser(_ user: String, tenant: String? = nil) async throws(OrchestraError) -> WorkflowHandle<
         BatchOperation
     > {
-        try await start(.user(name: user), tenant: tenant)
+        let (cluster, name) = try resolve(user: user, tenant: tenant)
+        return try await cluster.start(.user(name: name), tenant: nil)
     }
 
     /// Starts to delete a tenant's workflows, conversations, memories, knowledge and sessions, and the details of its

@@ -2,12 +2,15 @@ import OrchestraAgents
 package import OrchestraCore
 package import OrchestraGrains
 import OrchestraKnowledge
+import OrchestraRecords
 import OrchestraSessions
 package import OrchestraWorkflows
 
 /// A search, and a command for each of its matches. A batch operation consists of one or more sweeps.
 package enum Sweep: Codable, Sendable {
     case workflows(filter: WorkflowFilter, action: BatchOperation.Action)
+    /// Deletes the workflows that have copied a user's data, such as forks.
+    case copies(of: String)
     /// Erases a user's data, or all data if `user` is `nil`, from the built-in grains of one type.
     case grains(type: String, user: String?)
 
@@ -79,6 +82,10 @@ package enum Sweep: Codable, Sendable {
         var search: GrainSearch
         switch self {
         case .workflows(let filter, _): search = try filter.search(in: tenant, query: nil, limit: limit)
+        case .copies(let user):
+            search = GrainSearch(WorkflowGrain.type, query: nil, limit: limit)
+            search.attributes = GrainListing.attributes(
+                ofCopiesFrom: Caller.identities(named: user, in: tenant)[0].requesterID ?? "")
         case .grains(let type, let user):
             search = GrainSearch(try GrainType(type), query: nil, limit: limit)
             // Sessions and shared memories have the data of several users, so only effects have an owner.
@@ -98,29 +105,35 @@ package enum Sweep: Codable, Sendable {
     }
 
     private func send(to key: String, requestID: String, _ cluster: OrchestraClient) async throws(OrchestraError) {
-        let timeout = Duration.seconds(30)
         switch self {
         case .grains(let type, let user):
             let source: EraseData.Source = user.map { .user(owners: Sweep.owners(named: $0, cluster)) } ?? .everything
             try await cluster.erase(source, in: GrainID(type: GrainType(type), key: key))
-        case .workflows(_, let action):
-            // The workflow must apply the rules for users, such as that a non-public workflow cannot be reset.
-            let user = cluster.acting(as: cluster.caller.asUser, in: cluster.tenant)
-            let workflow = try user.grain(WorkflowGrain.self, key: key)
-            switch action {
-            case .cancel(let reason): _ = try await workflow.send(CancelWorkflow(reason: reason), timeout: timeout)
-            case .reset(let step):
-                _ = try await workflow.send(ResetWorkflow(to: step), timeout: timeout, requestID: requestID)
-            case .signal(let name, let value):
-                _ = try await workflow.send(
-                    DeliverSignal(name, text: Payload(value)), timeout: timeout, requestID: requestID)
-            case .delete:
-                do throws(OrchestraError) {
-                    _ = try await workflow.send(DeleteWorkflow(), timeout: timeout)
-                } catch {
-                    // The workflow may have been deleted with its parent.
-                    guard error.code == .notFound else { throw error }
-                }
+        case .workflows(_, let action): try await send(action, to: key, requestID: requestID, cluster)
+        case .copies: try await send(.delete, to: key, requestID: requestID, cluster)
+        }
+    }
+
+    private func send(_ action: BatchOperation.Action, to key: String, requestID: String, _ cluster: OrchestraClient)
+        async throws(OrchestraError)
+    {
+        let timeout = Duration.seconds(30)
+        // A batch only relays its user's request, so the silo must apply the same rules as to a single one.
+        let workflow = try cluster.acting(as: cluster.caller.asUser, in: cluster.tenant).grain(
+            WorkflowGrain.self, key: key)
+        switch action {
+        case .cancel(let reason): _ = try await workflow.send(CancelWorkflow(reason: reason), timeout: timeout)
+        case .reset(let step):
+            _ = try await workflow.send(ResetWorkflow(to: step), timeout: timeout, requestID: requestID)
+        case .signal(let name, let value):
+            _ = try await workflow.send(
+                DeliverSignal(name, text: Payload(value)), timeout: timeout, requestID: requestID)
+        case .delete:
+            do throws(OrchestraError) {
+                _ = try await workflow.send(DeleteWorkflow(), timeout: timeout)
+            } catch {
+                // The workflow may have been deleted with its parent.
+                guard error.code == .notFound else { throw error }
             }
         }
     }
@@ -136,14 +149,16 @@ extension BatchOperation.Subject {
     /// - Parameter time: The time at which the operation was accepted. Workflows from that time on do not match, so
     ///   that the sweep ends.
     package func sweeps(startingAt time: Timestamp) -> [Sweep] {
-        let types = [EffectRecord.type, MemoryAddress.grainType, SessionAddress.grainType].map(\.name)
+        let types = Application(including: [.conversations, .knowledge, .sessions]).builtInGrains.filter {
+            $0 is any ErasableGrain.Type
+        }.map { $0.type.name }
         switch self {
         case .workflows(var filter, let action):
             filter.until = min(filter.until ?? time, time)
             return [.workflows(filter: filter, action: action)]
         case .user(let name):
             return [.workflows(filter: WorkflowFilter(owner: name, until: time), action: .delete)]
-                + types.map { .grains(type: $0, user: name) }
+                + types.map { .grains(type: $0, user: name) } + [.copies(of: name)]
         case .tenant:
             return [.workflows(filter: WorkflowFilter(until: time), action: .delete)]
                 + types.map { .grains(type: $0, user: nil) }

@@ -17,15 +17,13 @@ package struct LinkedIdentity: BuiltInGrain, Codable {
         let session: String
     }
 
-    private var link: Link?
+    /// The link. The reader must check its grant.
+    package private(set) var link: Link?
     /// The requester ids of all users that the account has been linked to. Unlinking must not let a person approve
     /// their own request.
     package private(set) var requesters: [String] = []
 
     package init() {}
-
-    /// The link, unless it has expired. The reader must still check its API key.
-    package var currentLink: Link? { link.flatMap { $0.grant.hasExpired(at: .now) ? nil : $0 } }
 
     struct Attach: GrainCommand {
         typealias Reply = NoReply
@@ -121,7 +119,7 @@ extension UserSession {
         }
         let code = Hexadecimal.random(byteCount: 12)
         let link = LinkedIdentity.Link(
-            caller: caller.encoded, scopes: scopes, grant: Grant(caller, now: .now), session: grain.id.key)
+            caller: caller.encoded, scopes: scopes, grant: try await Grant(issuedBy: cluster), session: grain.id.key)
         let record = try cluster.asApplication.grain(LinkCode.self, key: shortDigest(of: code))
         return (code, try await record.send(LinkCode.Issue(link: link)))
     }
@@ -138,10 +136,13 @@ extension UserSession {
 }
 
 extension OrchestraClient {
-    /// Deletes the subscriptions and links of the key holder and the token subject with a name, and counts them.
-    package func revokeGrants(of user: String, in tenant: Tenant) async throws(OrchestraError) -> (
+    /// Ends the grants of a user of the client's tenant, deletes the user's own subscriptions and links, and counts them.
+    package func revokeUser(_ user: String) async throws(OrchestraError) -> (
         subscriptions: Int, identities: Int
     ) {
+        // The silo authorizes this call. The later ones run with the authority of the application.
+        try await revokeGrants(of: user)
+        let tenant = tenant ?? .none
         var counts = (subscriptions: 0, identities: 0)
         for authentication in [Caller.Authentication.key, .token] {
             let caller = Caller(tenant: tenant == .none ? nil : tenant.name, user: user).changing {
@@ -166,6 +167,11 @@ extension OrchestraClient {
     package func link(_ identity: String, code: String, requestID: String) async throws(OrchestraError) -> Caller {
         let link = try await grain(LinkCode.self, key: shortDigest(of: code.trimmingWhiteSpace().lowercased()))
             .send(LinkCode.Redeem(attempt: shortDigest(of: identity, requestID)))
+        guard try await link.grant.isActive(self) else {
+            throw OrchestraError(
+                .notFound, "The link code is no longer valid, because its user or key was revoked.",
+                nextStep: "Create a new code with POST /v1/me/link-codes.")
+        }
         // The session lists the account first, so that a link can never be active without being visible.
         _ = try await grain(SessionGrain.self, key: link.session)
             .send(SessionGrain.SetIdentity(identity: identity, isLinked: true))

@@ -210,6 +210,10 @@ struct SessionGrain: ErasableGrain, Codable {
                 try turn.delete(internalWorkflow: WebhookDelivery.id(of: entry.notification, turn.key, subscription))
             }
         }
+        if case .user(let owners) = source, subscriptions.contains(where: { $0.grant.isIssued(byAnyOf: owners) }) {
+            subscriptions.removeAll { $0.grant.isIssued(byAnyOf: owners) }
+            try updateIndex(&turn)
+        }
         guard case .everything = source else { return }
         for identity in identities {
             try turn.tell(

@@ -8,7 +8,9 @@ import Synchronization
 extension Application {
     /// The built-in feature that provides user sessions, notifications and webhooks.
     package static let sessions = Application(
-        builtInGrains: [SessionGrain.self, SubscriptionIndex.self, LinkedIdentity.self, LinkCode.self],
+        builtInGrains: [
+            SessionGrain.self, SubscriptionIndex.self, LinkedIdentity.self, LinkCode.self, RevocationCounter.self,
+        ],
         workflows: [WebhookDelivery.self], activities: [WebhookSender.unconfigured])
 }
 
@@ -73,8 +75,8 @@ package final class SessionObserver: WorkflowObserver {
 
     package func linkedUsers(of requesters: Set<String>, _ turn: inout Turn) async throws -> Set<String> {
         var users: Set<String> = []
-        // A requester id is a tenant, a slash and a percent-encoded name. The name of an external account has a colon.
-        for name in requesters.compactMap({ $0.split(separator: "/").last?.removingPercentEncoding })
+        // The name of an external account has a colon.
+        for name in requesters.compactMap(Caller.userName(inRequesterID:))
         where name.contains(":") {
             let account = try await turn.query(
                 LinkedIdentity.Read(), of: LinkedIdentity.type, key: shortDigest(of: name), acrossTenants: true)

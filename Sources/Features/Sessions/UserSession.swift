@@ -103,7 +103,7 @@ public struct UserSession: Sendable {
 
         let subscription = Subscription(
             id: id, topics: topics, webhook: url.map(Webhook.init), subscriber: subscriber,
-            grant: Grant(caller, now: .now), createdAt: .now)
+            grant: try await Grant(issuedBy: cluster), createdAt: .now)
         return try await waitUntilActive(
             grain.send(SessionGrain.Subscribe(subscription: subscription, replaces: replaces)))
     }
@@ -120,7 +120,7 @@ public struct UserSession: Sendable {
     /// Enables a subscription, and makes it depend on the caller's current credential.
     package func renew(subscription id: String) async throws(OrchestraError) -> Subscription {
 
-        let renew = SessionGrain.Renew(id: id, subscriber: subscriber, grant: Grant(caller, now: .now))
+        let renew = SessionGrain.Renew(id: id, subscriber: subscriber, grant: try await Grant(issuedBy: cluster))
         return try await waitUntilActive(grain.send(renew))
     }
 

@@ -88,11 +88,11 @@ struct GatewayAPI: Sendable {
             Endpoint(
                 "workflows", summary: "Lists workflows, newest first.", for: .readWorkflows, or: GatewayAPI.readers,
                 parameters: [
-                    .text("workflow", "Filters by workflow name."),
+                    .nameFilter("workflow", "Filters by workflow name."),
                     .text("status", "Filters by a comma-separated list of statuses.", pattern: GatewayAPI.statusList),
                     .time("since", "Returns only workflows that were accepted since this time."),
                     .time("until", "Returns only workflows that were accepted before this time."),
-                    .text("owner", "Filters by the name of the user who started the workflow."),
+                    .nameFilter("owner", "Filters by the name of the user who started the workflow."),
                     .text(
                         "attributes", "Filters by search attributes, as a comma-separated list of name:value.",
                         pattern: "^,*([A-Za-z0-9._-]{1,100}:[^,]*(,+|$))*$"),

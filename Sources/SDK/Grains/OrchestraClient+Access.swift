@@ -6,6 +6,26 @@ extension OrchestraClient {
     /// Use it only after a call that the silo has authorized, and never with a key that the user has chosen.
     package var asApplication: OrchestraClient { acting(as: caller.inherited, in: tenant) }
 
+    /// Returns a client for a user's tenant, and the user's name without that tenant's prefix.
+    ///
+    /// - Parameters:
+    ///   - user: A name such as `ada`, or `~acme~ada` for a user of the tenant `acme`.
+    ///   - name: The tenant's name, if the caller has given it separately.
+    /// - Throws: ``OrchestraError`` with `forbidden` if the client cannot reach the tenant, or with `invalidArgument` if
+    ///   the two tenants differ.
+    package func resolve(user: String, tenant name: String? = nil) throws(OrchestraError) -> (
+        cluster: OrchestraClient, user: String
+    ) {
+        let prefixed = Tenant(owning: user)
+        guard prefixed != .none else { return (try restricted(to: name), user) }
+        guard name ?? prefixed.name == prefixed.name else {
+            throw OrchestraError(
+                .invalidArgument, "The user \"\(user.prefix(100))\" belongs to another tenant.",
+                nextStep: "Name the tenant only once.")
+        }
+        return (try restricted(to: prefixed.name), prefixed.localName(of: user))
+    }
+
     /// Returns a client for one tenant, which is the client's own or none unless `name` chooses one.
     package func restricted(to name: String?) throws(OrchestraError) -> OrchestraClient {
         var client = self

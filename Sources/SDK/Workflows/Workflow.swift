@@ -83,7 +83,11 @@ package protocol CleanupWorkflow: Workflow {
 package protocol AdministrativeWorkflow: Workflow {}
 
 /// A built-in workflow that copies data from other workflows, and is deleted when one of them is deleted.
-package protocol DerivedWorkflow: Workflow {}
+package protocol DerivedWorkflow: Workflow {
+    /// The ids of the workflows whose data the input has. The runtime registers the workflow with them when it starts.
+    /// For data that it reads later, the function calls ``WorkflowContext/depend(on:step:)``.
+    var sources: [String] { get }
+}
 
 /// A ``Workflow`` with its Swift type erased.
 package struct WorkflowFunction: Sendable {
@@ -133,6 +137,11 @@ package struct WorkflowFunction: Sendable {
     /// Returns whether a run with this input only deletes data. An input that cannot be decoded does not count.
     func freesStorage(_ input: Payload) -> Bool {
         mayFreeStorage && (try? decode(input) as? any CleanupWorkflow)?.freesStorage == true
+    }
+
+    /// Returns the ``DerivedWorkflow/sources`` of an input. The function reports an input that cannot be decoded.
+    func sources(of input: Payload) -> [String] {
+        isDerived ? (try? decode(input) as? any DerivedWorkflow)?.sources ?? [] : []
     }
 
     /// Returns the function with its input.

@@ -12,7 +12,7 @@ struct WorkflowDocument {
     private let snapshot: WorkflowSnapshot
     private let waiting: [String: PendingStep]
     private let pastDecisions: [PastDecision]
-    private let requester: String?
+    private let requester: Caller?
     private var omitted = 0
     /// The included steps, in journal order.
     private var steps: [StepRequest] = []
@@ -22,7 +22,8 @@ struct WorkflowDocument {
     /// Creates a document from a workflow's state and its encoded journal.
     init(snapshot: WorkflowSnapshot, state: WorkflowState, journal elements: [Bytes]) {
         self.snapshot = snapshot
-        requester = WorkflowAccess(state).requesterName
+        let awaitsApproval = state.execution.pendingSteps.contains { $0.kind == .approval }
+        requester = awaitsApproval ? WorkflowAccess(state).displayedRequester : nil
         pastDecisions = ApprovalLedger(state).pastDecisions(in: elements)
         waiting = Dictionary(state.execution.pendingSteps.map { ($0.name, $0) }) { first, _ in first }
         var remainingBytes = WorkflowDocument.maximumOutput

@@ -1,5 +1,7 @@
+import Foundation
 public import OrchestraCore
 package import OrchestraGrains
+package import OrchestraRecords
 
 /// The conditions that a workflow must all meet to appear in a list or to be part of a batch operation.
 ///
@@ -8,6 +10,9 @@ package import OrchestraGrains
 /// let page = try await cluster.workflows(matching: filter)
 /// ```
 public struct WorkflowFilter: Codable, Sendable, Hashable {
+    /// The maximum number of characters in ``name`` and ``owner``.
+    package static let maximumNameLength = 200
+
     /// The name of the workflow type, or `nil` for any.
     public var name: String?
     /// The statuses to match. An empty set matches any status.
@@ -39,6 +44,11 @@ public struct WorkflowFilter: Codable, Sendable, Hashable {
     /// - Parameter tenant: The tenant to which ``owner`` belongs.
     /// - Throws: ``OrchestraError`` with `invalidArgument` for an invalid search attribute.
     package func search(in tenant: Tenant, query: String?, limit: Int) throws(OrchestraError) -> GrainSearch {
+        guard [name, owner].allSatisfy({ $0?.unicodeScalars.count ?? 0 <= WorkflowFilter.maximumNameLength }) else {
+            throw OrchestraError(
+                .invalidArgument, "The name of the filter's workflow or owner is too long.",
+                nextStep: "Use at most \(WorkflowFilter.maximumNameLength) characters.")
+        }
         var checked = SearchAttributes()
         for (name, value) in attributes { try checked.set(value, for: name) }
         var search = GrainSearch(WorkflowGrain.type, query: query, limit: limit)
@@ -78,5 +88,24 @@ struct SearchAttributes {
                     + "characters A-Z a-z 0-9 . _ -, and values of at most 200 bytes.")
         }
         values[name] = value
+    }
+}
+
+extension Caller {
+    /// The names of the other users who have asked for the work that runs under this identity.
+    package var otherRequesterNames: [String] {
+        fields.otherRequesters.compactMap(Caller.userName(inRequesterID:)).sorted()
+    }
+
+    /// Returns the user's name in a requester id, which is a tenant, a slash and the percent-encoded name.
+    package static func userName(inRequesterID id: String) -> String? {
+        id.split(atLast: "/")?.tail.removingPercentEncoding
+    }
+}
+
+extension GrainListing {
+    /// Returns the attributes of the workflows that have copied a user's data. Applications cannot set this name.
+    package static func attributes(ofCopiesFrom requesterID: String) -> [String: String] {
+        ["$copyOf." + shortDigest(of: requesterID): "true"]
     }
 }

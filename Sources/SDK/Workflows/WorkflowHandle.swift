@@ -25,9 +25,16 @@ extension OrchestraClient {
     public func start<W: Workflow>(
         _ workflow: W, id: String? = nil, at instant: Timestamp? = nil, timeout: Duration = .seconds(10)
     ) async throws(OrchestraError) -> WorkflowHandle<W> {
+        try await start(workflow, id: id, at: instant, lifetime: nil, timeout: timeout)
+    }
+
+    /// Starts a workflow that is deleted after `lifetime`, unless that is `nil`.
+    package func start<W: Workflow>(
+        _ workflow: W, id: String?, at instant: Timestamp?, lifetime: Duration?, timeout: Duration
+    ) async throws(OrchestraError) -> WorkflowHandle<W> {
         let reference = try self.workflow(W.self, id: id ?? UUID().uuidString.lowercased())
         let input = try await reference.blobs.offload(Payload(workflow))
-        let start = StartWorkflow(workflow: W.name, input: input, startAt: instant)
+        let start = StartWorkflow(workflow: W.name, input: input, startAt: instant, lifetime: lifetime)
         _ = try await reference.grain.send(start, timeout: timeout)
         return reference
     }
@@ -318,7 +325,8 @@ extension GrainReference<WorkflowGrain> {
         let start = StartWorkflow(
             workflow: original.workflow, input: input ?? entries.first?.input ?? .empty,
             known: known, inputIsStored: input == nil, origin: "\(self.id.key)/\(step)",
-            decisions: decisions, requesters: owner.requesters)
+            decisions: decisions, requesters: owner.requesters,
+            copiedUsers: Set(original.copiedUsers + [owner.requesterID].compactMap(\.self)))
         let key = try Tenant(owning: self.id.key).resolve(id ?? UUID().uuidString.lowercased())
         let new = GrainReference(id: try GrainID(type: WorkflowGrain.type, key: key), handler: handler)
         _ = try await new.send(start, timeout: timeout)

@@ -61,12 +61,15 @@ public struct ApprovalRequest: Codable, Sendable, Hashable {
     public var pastDecisions: [PastDecision]
     /// The name of the user whose message or workflow led to the request, or `nil` for an anonymous caller.
     public var requester: String?
+    /// The names of the other users who have contributed to the work, with a message, a signal, a reset or a fork. They
+    /// cannot approve the request either.
+    public var contributors: [String]
     /// For a tool call, the agent and the tool as `AGENT/TOOL`. The details are then the call's arguments.
     public var tool: String?
 
     /// Creates the request for a pending step, or returns `nil` if the step is not an approval.
     init?(
-        _ step: StepRequest, _ waiting: PendingStep, workflow: String, requester: String?, pastDecisions: [PastDecision]
+        _ step: StepRequest, _ waiting: PendingStep, workflow: String, requester: Caller?, pastDecisions: [PastDecision]
     ) {
         guard step.kind == .approval, let content = ApprovalContent(json: step.input) else { return nil }
         // An inbox has many requests, so each shows only the decisions on the same step or the same content.
@@ -78,7 +81,8 @@ public struct ApprovalRequest: Codable, Sendable, Hashable {
         title = content.title
         details = content.details
         tool = content.tool
-        self.requester = requester
+        self.requester = requester?.user
+        contributors = requester?.otherRequesterNames ?? []
         approvers = step.approvers(after: Int(waiting.escalations))
         since = Timestamp(millisecondsSinceEpoch: step.at)
         deadline = waiting.dueAt

@@ -126,6 +126,10 @@ public struct StartWorkflow: GrainCommand {
     var decisions: [PastDecision]?
     /// For a fork, the users who requested the original. They cannot approve the fork's requests either.
     var requesters: Set<String>?
+    /// For a fork, the requester ids of the users whose data the original has.
+    var copiedUsers: Set<String>?
+    /// The time after which the workflow is deleted, whether it has ended or not.
+    package var lifetime: Duration?
     /// The signal that the workflow receives, whether it is running already or starts now.
     package var signal: DeliverSignal?
     /// The scheduling values that the workflow inherits from the workflow that starts it.
@@ -146,6 +150,7 @@ struct GetForkOrigin: GrainQuery {
         var workflow: String
         /// The encoded identity that has started the workflow.
         var owner: String?
+        var copiedUsers: [String]
         /// The time at which the current execution has started.
         var startedAt: Timestamp
     }
@@ -176,4 +181,6 @@ struct StepEnded: GrainCommand {
     var outcome: StepCompletion.Outcome
     /// See ``StepCompletion/carriesApproval``.
     var carriesApproval: Bool?
+    /// The requester ids of the other users who have contributed to the child, if there are any.
+    var contributors: Set<String>?
 }

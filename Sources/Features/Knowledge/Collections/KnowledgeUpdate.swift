@@ -55,6 +55,8 @@ public struct KnowledgeUpdate: Workflow {
         case remove(removal: OffloadedValue<KnowledgeIndexer.Removal>)
         case reindex
         case delete
+        /// Ends an addition with its result. The journal then no longer has the documents, which can be removed later.
+        case finish(report: Report)
     }
 
     var collection: String
@@ -63,7 +65,8 @@ public struct KnowledgeUpdate: Workflow {
 
     /// Updates have a low priority, and those of one collection run one at a time.
     public var scheduling: Scheduling {
-        Scheduling(priority: .low, flowControl: FlowControl(key: collection, concurrency: 1))
+        if case .finish = operation { return Scheduling() }
+        return Scheduling(priority: .low, flowControl: FlowControl(key: collection, concurrency: 1))
     }
 
     /// Runs the update.
@@ -86,8 +89,10 @@ public struct KnowledgeUpdate: Workflow {
                 try report(Progress(completed: count, total: total, unit: "documents"), context)
                 return result
             }
-            return reports.reduce(
-                try await perform(.clean(removal: removal), step: "clean up", context: context).report, +)
+            let cleaned = try await perform(.clean(removal: removal), step: "clean up", context: context).report
+            try await context.continueAsNew(
+                with: KnowledgeUpdate(collection: collection, operation: .finish(report: reports.reduce(cleaned, +))))
+        case .finish(let report): return report
         case .remove(let removal):
             return try await perform(.clean(removal: removal), step: "remove", context: context).report
         case .reindex: return try await reindex(context)
@@ -132,7 +137,7 @@ public struct KnowledgeUpdate: Workflow {
 extension KnowledgeUpdate: CleanupWorkflow, AdministrativeWorkflow {
     package var freesStorage: Bool {
         switch operation {
-        case .remove, .delete: true
+        case .remove, .delete, .finish: true
         case .add, .reindex: false
         }
     }

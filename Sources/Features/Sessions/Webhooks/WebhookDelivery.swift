@@ -7,7 +7,7 @@ package import OrchestraWorkflows
 ///
 /// It continues as new before each attempt and before each delay. Only an attempt holds one of the subscription's
 /// permits, so a slow receiver occupies few workers, and a delivery that keeps failing does not block later ones.
-package struct WebhookDelivery: Workflow {
+package struct WebhookDelivery: DerivedWorkflow {
     package static let name = WorkflowGrain.internalPrefix + "webhook-delivery"
     package static let isPublic = false
 
@@ -33,6 +33,7 @@ package struct WebhookDelivery: Workflow {
     static let replaySignal = "replay"
     private static let concurrencyPerSubscription = 16
     private static let goneReason = "The receiver responded with status 410."
+    private static let revokedReason = "The user who made the subscription was revoked."
     private static let retryPeriod = Duration.days(3)
     private static let maximumDelay = Duration.hours(4)
 
@@ -55,6 +56,8 @@ package struct WebhookDelivery: Workflow {
     static func id(of notification: NotificationEvent, _ session: String, _ subscription: String) -> String {
         "msg_" + shortDigest(of: notification.id, session, subscription)
     }
+
+    package var sources: [String] { [notification.quotedWorkflow].compactMap(\.self) }
 
     package var scheduling: Scheduling {
         let limit = FlowControl(
@@ -90,6 +93,7 @@ package struct WebhookDelivery: Workflow {
                 return try await disable("The subscription's API key was revoked or has expired.", keyID: keyID)
             }
             let outcome = try await context.executeActivity(WebhookSender.unconfigured, self, step: "send")
+            if outcome == .revoked { return try await disable(WebhookDelivery.revokedReason) }
             if outcome == .gone { _ = try await disable(WebhookDelivery.goneReason) }
             return outcome
         } catch is OrchestraError {
@@ -107,6 +111,9 @@ package struct WebhookDelivery: Workflow {
         case .gone:
             status.state = .failed
             status.lastError = WebhookDelivery.goneReason
+        case .revoked:
+            status.state = .failed
+            status.lastError = WebhookDelivery.revokedReason
         case .stopped(let reason):
             status.state = .failed
             status.lastError = reason

@@ -12,6 +12,8 @@ package struct WebhookSender: Sendable {
         case failed(reason: String, retryAfter: Duration?)
         /// The receiver has responded with 410, which asks the sender to disable the webhook.
         case gone
+        /// The user who made the subscription was revoked.
+        case revoked
         /// The subscription was deleted or is inactive.
         case stopped(reason: String)
     }
@@ -48,6 +50,7 @@ package struct WebhookSender: Sendable {
             return .stopped(reason: "The subscription was deleted.")
         }
         if let problem = subscription.inactiveReason(at: .now) { return .stopped(reason: problem) }
+        if try await subscription.grant.isIssuerRevoked(context.cluster) { return .revoked }
         guard subscription.subscriber.mayRead(delivery.notification) else {
             return .stopped(reason: "The subscriber may no longer read the notification.")
         }

@@ -26,6 +26,8 @@ extension API {
         static var constraints: [FieldConstraint] {
             [
                 FieldConstraint(CodingKeys.last, .range(1...Double(Evaluation.maximumCases))),
+                FieldConstraint(CodingKeys.model, .maximumLength(Evaluation.maximumModelLength)),
+                FieldConstraint(CodingKeys.judgeModel, .maximumLength(Evaluation.maximumModelLength)),
                 FieldConstraint(CodingKeys.budget, .range(1e-6...1e9)),
                 FieldConstraint(CodingKeys.concurrency, .range(1...100)),
             ]

@@ -235,6 +235,8 @@ extension API {
         var instructions: String?
         var previousResponseID: String?
         var stream: Bool?
+        /// Whether the response is kept after it has been returned. The default is `true`.
+        var store: Bool?
         var text: TextOptions?
         var toolChoice: StringOr<TypedOption>?
         // These fields are read only to reject them.
@@ -243,7 +245,7 @@ extension API {
         var prompt: StoredObject?
 
         enum CodingKeys: String, CodingKey {
-            case model, input, instructions, stream, text, background, conversation, prompt
+            case model, input, instructions, store, stream, text, background, conversation, prompt
             case previousResponseID = "previous_response_id"
             case toolChoice = "tool_choice"
         }

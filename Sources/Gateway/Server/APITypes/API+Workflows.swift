@@ -142,9 +142,12 @@ extension API {
 
             static var constraints: [FieldConstraint] {
                 [
-                    FieldConstraint(CodingKeys.workflow, .notNull, .notEmpty),
+                    FieldConstraint(
+                        CodingKeys.workflow, .notNull, .notEmpty, .maximumLength(WorkflowFilter.maximumNameLength)),
                     FieldConstraint(CodingKeys.status, .notNull, .notEmpty, .pattern(GatewayAPI.statusList)),
-                    FieldConstraint(CodingKeys.owner, .notNull, .notEmpty), FieldConstraint(CodingKeys.since, .notNull),
+                    FieldConstraint(
+                        CodingKeys.owner, .notNull, .notEmpty, .maximumLength(WorkflowFilter.maximumNameLength)),
+                    FieldConstraint(CodingKeys.since, .notNull),
                     FieldConstraint(CodingKeys.until, .notNull),
                     FieldConstraint(CodingKeys.attributes, .notNull, .notEmpty),
                 ]

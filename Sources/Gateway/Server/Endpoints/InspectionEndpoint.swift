@@ -24,7 +24,7 @@ struct InspectionEndpoint: Sendable {
                 or: GatewayAPI.readers,
                 parameters: [
                     .text("agent", "Filters by the agent's name.", pattern: "^[A-Za-z0-9._-]{1,100}$"),
-                    .text("owner", "Filters by the name of the user who started the conversation."),
+                    .nameFilter("owner", "Filters by the name of the user who started the conversation."),
                     .text("text", "Filters by a part of the first message, the user's name or the id."),
                     .text("after", "The `next` cursor of the previous page.", pattern: GatewayAPI.cursor),
                     .number("limit", "The page size.", in: 1...200, default: 50),

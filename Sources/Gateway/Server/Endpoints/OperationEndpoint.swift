@@ -32,7 +32,7 @@ struct OperationEndpoint: Sendable {
         }
         routes.delete("/v1/users/{user}", deletion("user", summary: "Starts a workflow that deletes a user's data.")) {
             _, context in
-            try await Reply(operation: context.tenantCluster.deleteUser(context.pathParameter("user")).id)
+            try await Reply(operation: context.listingCluster.deleteUser(context.pathParameter("user")).id)
         }
         let tenantName = Endpoint.Parameter.text("name", "The tenant's name.", pattern: "^[a-z0-9-]{1,40}$")
         routes.delete(

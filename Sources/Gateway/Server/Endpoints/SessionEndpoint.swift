@@ -30,7 +30,7 @@ struct SessionEndpoint: Sendable {
         routes.post(
             "/v1/users/{user}/revoke",
             Endpoint(
-                "revokeUser", summary: "Deletes the subscriptions and account links of a user who has left.",
+                "revokeUser", summary: "Ends the subscriptions, webhooks and account links of a user who has left.",
                 for: .manageWorkflows), handler: revoke)
     }
 
@@ -139,8 +139,8 @@ struct SessionEndpoint: Sendable {
     private func revoke(
         _ body: API.Empty, request: Request, context: Routes.Context
     ) async throws -> Reply<API.Revocation> {
-        let counts = try await context.cluster.asApplication.revokeGrants(
-            of: context.decoded("user"), in: context.principal.tenant)
+        let (cluster, user) = try context.listingCluster.resolve(user: context.decoded("user"))
+        let counts = try await cluster.revokeUser(user)
         return try Reply(API.Revocation(subscriptions: counts.subscriptions, identities: counts.identities))
     }
 

@@ -63,9 +63,9 @@ public struct GatewayContext: Sendable {
         let unlinked = Principal(
             .channel, user: identity, tenant: home, groups: groups, scopes: scopes,
             otherRequesters: Set(record.requesters), expiresAt: nil)
-        guard let link = record.currentLink, case let linked = try Caller(encoded: link.caller),
+        guard let link = record.link, case let linked = try Caller(encoded: link.caller),
             let authentication = linked.authentication, let user = linked.user,
-            linked.tenant == tenant || followsLinkAcrossTenants, try await isActive(link.grant)
+            linked.tenant == tenant || followsLinkAcrossTenants, try await link.grant.isActive(cluster)
         else { return GatewayUser(unlinked, services) }
         let principal = Principal(
             authentication, user: user, tenant: linked.tenant.flatMap(Tenant.init) ?? .none,
@@ -98,8 +98,4 @@ public struct GatewayContext: Sendable {
         return "\(name):\(account)"
     }
 
-    private func isActive(_ grant: Grant) async throws(OrchestraError) -> Bool {
-        guard let id = grant.keyID else { return true }
-        return try await cluster.grain(AccessKeys.self, key: AccessKeys.key).query(IsKeyActive(id: id, at: .now)).value
-    }
 }

@@ -1,5 +1,6 @@
 import HTTPTypes
 import OrchestraCore
+import OrchestraWorkflows
 
 /// The metadata of an endpoint, which is used for metrics, authorization and the OpenAPI document.
 struct Endpoint: Sendable {
@@ -17,6 +18,13 @@ struct Endpoint: Sendable {
         /// Returns a string parameter that must match a regular expression.
         static func text(_ name: String, _ help: String, pattern: String) -> Parameter {
             Parameter(name: name, help: help, schema: ["type": "string", "pattern": .string(pattern)])
+        }
+
+        /// Returns a parameter that filters a list by the name of a workflow or a user.
+        static func nameFilter(_ name: String, _ help: String) -> Parameter {
+            Parameter(
+                name: name, help: help,
+                schema: ["type": "string", "maxLength": .integer(WorkflowFilter.maximumNameLength)])
         }
 
         static func flag(_ name: String, _ help: String) -> Parameter {

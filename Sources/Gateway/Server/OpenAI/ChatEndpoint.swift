@@ -4,6 +4,7 @@ import Hummingbird
 import NIOCore
 import OrchestraAgents
 import OrchestraCore
+import OrchestraGrains
 import OrchestraModels
 import OrchestraTransport
 import OrchestraWorkflows
@@ -60,6 +61,12 @@ struct ChatEndpoint: Sendable {
         let id = try context.principal.key(name, isChange: true)
         var completion = try Format.request(from: body)
         context.audit?.note(workflow: id, ["agent": completion.model])
+        guard completion.isStored || key == nil else {
+            throw Problem(
+                .unprocessableContent, code: "conflict",
+                detail: "A response that is not stored cannot be returned again for an Idempotency-Key.",
+                nextStep: "Remove the header, or \"store\".")
+        }
         _ = try agents.named(completion.model)
         if let previous = completion.previousResponse {
             completion.messages = try await messages(of: previous, context) + completion.messages
@@ -80,11 +87,18 @@ struct ChatEndpoint: Sendable {
         }
     }
 
-    /// Returns the messages of an earlier response that the caller may read.
+    /// Returns the messages of one of the caller's earlier responses.
     private func messages(of response: String, _ context: Routes.Context) async throws -> [ChatMessage] {
         let calls = context.calls
         let id = try context.principal.key(response, isChange: true)
-        guard try await calls.status(of: id, timeout: admission.limits.callTimeout).workflow == Conversation.name else {
+        let previous = try await calls.status(of: id, timeout: admission.limits.callTimeout)
+        // The new response would be a copy that the deletion of the other user does not reach.
+        guard !context.caller.isRestricted || previous.ownerID == context.caller.ownerID else {
+            throw OrchestraError(
+                .forbidden, "The previous response belongs to another user.",
+                nextStep: "Send its messages as the input.")
+        }
+        guard previous.workflow == Conversation.name else {
             throw Problem.invalid(
                 "\"previous_response_id\" is not the id of a response.", "Use the id of an earlier response.")
         }
@@ -127,19 +141,42 @@ struct ChatEndpoint: Sendable {
 
     /// Cleans up after the client disconnected or its key was revoked.
     private func abandon(_ run: Run) async {
+        guard run.request.isStored else { return await discard(run) }
         // Without an idempotency key, a retry cannot get this completion. Cancel it to avoid further model costs.
         guard !run.isIdempotent else { return }
         // If this fails, the workflow runs to its end. There is no client left to tell.
         _ = try? await WorkflowCalls(cluster: run.scope.cleanup).cancel(run.id, timeout: .seconds(5))
     }
 
-    private func follow(
-        _ run: Run, onEvent: @escaping @Sendable (ConversationEvent) async throws -> Void
-    ) async throws -> TokenUsage {
+    /// Deletes a response that must not be stored.
+    private func discard(_ run: Run) async {
+        // The user has asked for this deletion, which would otherwise need the scope workflows:manage. If it fails, the
+        // workflow deletes itself at the end of its lifetime.
+        _ = try? await WorkflowCalls(cluster: run.scope.cleanup.asApplication).send(
+            DeleteWorkflow(), to: run.id, timeout: .seconds(5))
+    }
+
+    private func follow(_ run: Run, onEvent: @escaping @Sendable (ConversationEvent) async throws -> Void) async throws
+        -> TokenUsage
+    {
+        guard !run.request.isStored else { return try await waitForAnswer(run, onEvent: onEvent) }
+        do {
+            let usage = try await waitForAnswer(run, onEvent: onEvent)
+            await discard(run)
+            return usage
+        } catch {
+            await discard(run)
+            throw error
+        }
+    }
+
+    private func waitForAnswer(_ run: Run, onEvent: @escaping @Sendable (ConversationEvent) async throws -> Void)
+        async throws -> TokenUsage
+    {
         do {
             return try await cancelWhenGracefulShutdown {
                 try await run.scope.cluster.answer(
-                    run.request.conversation, id: run.id, timeout: ChatEndpoint.timeout,
+                    run.request.conversation, id: run.id, timeout: ChatEndpoint.timeout, isKept: run.request.isStored,
                     includesReasoning: run.request.includesReasoning, isLive: run.request.isStreamed, onEvent: onEvent)
             }
         } catch let error as OrchestraError where error.code == .conflict {

@@ -49,6 +49,8 @@ struct CompletionRequest: Sendable {
     var includesReasoning = false
     /// The id of an earlier response whose messages precede these.
     var previousResponse: String?
+    /// Whether the conversation is kept after its answer.
+    var isStored = true
 
     /// The approximate size of the messages in bytes. It includes the memory overhead of each message after the first,
     /// so that a single message may use the whole input limit.

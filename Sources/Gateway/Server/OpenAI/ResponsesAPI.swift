@@ -40,6 +40,7 @@ struct ResponsesAPI: CompletionAPI {
         }
         request.isStreamed = body.stream ?? false
         request.previousResponse = body.previousResponseID
+        request.isStored = body.store ?? true
         return request
     }
 

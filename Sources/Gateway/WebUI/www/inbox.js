@@ -82,7 +82,7 @@ export function approvalForm(request, after) {
   };
   const {details, buttons} = (request.kind === 'unknownOutcome' ? resolutionControls : approvalControls)(request, submit);
   return h('div', {class: 'stack approval'}, h('p', {}, h('strong', {}, request.title)),
-    facts({Requester: request.requester ?? 'anonymous', Approvers: request.approvers || 'anyone', Requested: ago(request.since), Expires: ago(request.deadline)}),
+    facts({Requester: request.requester ?? 'anonymous', Contributors: request.contributors.join(', '), Approvers: request.approvers || 'anyone', Requested: ago(request.since), Expires: ago(request.deadline)}),
     pastDecisions(request.pastDecisions), details, h('div', {class: 'row'}, buttons, note));
 }
 

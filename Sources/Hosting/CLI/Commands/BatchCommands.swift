@@ -171,7 +171,9 @@ struct DeleteCommand: AsyncParsableCommand {
     func run() async throws {
         let client = try await cluster.client()
         switch kind {
-        case .user: try await client.perform(.user(name: name), tenant: tenant)
+        case .user:
+            let (cluster, user) = try client.resolve(user: name, tenant: tenant)
+            try await cluster.perform(.user(name: user), tenant: nil)
         case .tenant: try await client.perform(.tenant, tenant: name)
         case .workflow, .conversation:
             let workflow = try (tenant == nil ? client : client.restricted(to: tenant)).grain(

@@ -146,6 +146,8 @@ extension API {
         var deadline: Timestamp
         var pastDecisions: [PastDecision]
         @Nullable var requester: String?
+        /// The other users who have contributed to the work. They cannot approve it either.
+        var contributors: [String]
         @Nullable var tool: String?
         package var kind = Kind.approval
         /// The error that has left an outcome unknown.
@@ -162,6 +164,7 @@ extension API {
             deadline = request.deadline
             pastDecisions = request.pastDecisions.map(PastDecision.init)
             requester = request.requester
+            contributors = request.contributors
             tool = request.tool
             if case .unknownOutcome(let cause) = request.kind {
                 kind = .unknownOutcome

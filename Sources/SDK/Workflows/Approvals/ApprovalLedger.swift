@@ -93,7 +93,7 @@ struct ApprovalLookup {
                 let step = try JournalEntry(json: journal[Int(waiting.entry)]).step
             else { return nil }
             return ApprovalRequest(
-                step, waiting, workflow: key, requester: workflow.access.requesterName, pastDecisions: past)
+                step, waiting, workflow: key, requester: workflow.access.displayedRequester, pastDecisions: past)
         }
     }
 

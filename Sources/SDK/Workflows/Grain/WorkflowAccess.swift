@@ -4,23 +4,30 @@ import OrchestraRecords
 
 /// Records who owns a workflow, who has contributed to it, and under which identity its steps run.
 struct WorkflowAccess: Sendable {
+    /// The number of contributors beyond which only those are recorded who could approve. Every task carries the list.
+    private static let maximumContributors = 256
 
     /// The encoded identity that started the workflow, with everyone who has requested its work.
     private(set) var encodedOwner: String?
     private(set) var ownerID: String?
+    /// The requester ids of the other users whose data the workflow has copied. Deleting one of them deletes it.
+    private(set) var copiedUsers: [String]
     /// The encoded identity under which the steps run now, unless that is the owner.
     private var encodedCaller: String?
 
     init(_ state: WorkflowState) {
         encodedOwner = state.owner
         ownerID = state.ownerId
+        copiedUsers = state.copiedUsers
         encodedCaller = state.caller
     }
 
     /// Creates the access rules of a new workflow.
-    ///
-    /// - Parameter requesters: Further users who must not approve the workflow's requests.
-    init(owner: Caller, requesters: Set<String>) {
+    /// - Parameters:
+    ///   - requesters: Further users who must not approve the workflow's requests.
+    ///   - copiedUsers: The users whose data the workflow starts with.
+    init(owner: Caller, requesters: Set<String>, copiedUsers: Set<String>) {
+        self.copiedUsers = copiedUsers.filter { $0 != owner.requesterID }.sorted()
         encodedOwner = owner.inherited.addingRequesters(requesters).encoded
         ownerID = owner.ownerID
     }
@@ -28,16 +35,17 @@ struct WorkflowAccess: Sendable {
     func save(to state: inout WorkflowState) {
         state.owner = encodedOwner
         state.ownerId = ownerID
+        state.copiedUsers = copiedUsers
         state.caller = encodedCaller
     }
 
     /// The size of the stored identities in bytes.
     var storedSize: Int { (encodedOwner?.utf8.count ?? 0) + (encodedCaller?.utf8.count ?? 0) }
 
-    /// The name of the user for whom the steps run now.
+    /// The users who have asked for the work that runs now, or `nil` if the stored identity cannot be decoded.
     ///
-    /// It is only displayed. Access checks decode the identity themselves, and fail if they cannot.
-    var requesterName: String? { (try? Caller(encoded: encodedCaller ?? encodedOwner))?.user }
+    /// They are only displayed. Access checks decode the identity themselves, and fail if they cannot.
+    var displayedRequester: Caller? { try? identity() }
 
     /// Returns the identity that started the workflow.
     func owner() throws(OrchestraError) -> Caller { try Caller(encoded: encodedOwner) }
@@ -55,6 +63,23 @@ struct WorkflowAccess: Sendable {
     /// Records that a user has asked for this workflow's work and must not approve it.
     mutating func addRequester(_ caller: Caller) throws(OrchestraError) {
         encodedOwner = try Caller(encoded: encodedOwner).addingRequesters(caller.requesters).encoded
+    }
+
+    /// Records the users who have contributed to a signal or to the result of a child workflow. Their text can decide
+    /// what the workflow does next, so they must not approve it.
+    ///
+    /// - Parameter mayApprove: Whether one of them may have the permission to decide.
+    mutating func addContributors(_ contributors: Set<String>, mayApprove: Bool = true) throws(OrchestraError) {
+        guard !contributors.isEmpty else { return }
+        let owner = try owner()
+        guard mayApprove || owner.requesters.count < WorkflowAccess.maximumContributors else { return }
+        encodedOwner = owner.addingRequesters(contributors).encoded
+    }
+
+    /// Records the sender of a signal that is about to reach the function.
+    mutating func recordSignal(from sender: Caller) throws(OrchestraError) {
+        try addContributors(sender.requesters, mayApprove: sender.has(.decide) || sender.requesters.count > 1)
+        try recordInput(from: sender)
     }
 
     /// Runs all later steps under another identity, such as the sender of a message.

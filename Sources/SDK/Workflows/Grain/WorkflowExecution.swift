@@ -195,7 +195,7 @@ struct WorkflowExecution: Sendable {
                 if results.isEmpty, !hasMore {
                     supervisor.checkAt = nil
                     guard let (signal, request) = try inbox.takeNext(for: steps.pending, turn: turn) else { return nil }
-                    try workflow.access.recordInput(from: Caller(encoded: signal.caller))
+                    try workflow.access.recordSignal(from: Caller(encoded: signal.caller))
                     turn.identity = try workflow.access.identity()
                     results = [.completion(StepCompletion(signal, for: request, at: turn.now))]
                 }
@@ -265,7 +265,7 @@ struct WorkflowExecution: Sendable {
         let waiting = supervisor.isBehind ? nil : try request(waitingFor: signal.signal, turn)
         // Signals with the same name that arrived earlier come first.
         if let waiting, !hasUnread {
-            try workflow.access.recordInput(from: turn.identity)
+            try workflow.access.recordSignal(from: turn.identity)
             let completion = StepCompletion(signal, for: waiting, at: turn.now)
             return try await advance(&workflow, with: [.completion(completion)], turn: &turn, rejectsOversized: true)
         }

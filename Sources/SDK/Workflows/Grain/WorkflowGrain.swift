@@ -20,6 +20,7 @@ public struct WorkflowGrain: Grain {
     static let stepReply = "step"
     static let retentionReminder = "retention"
     static let idleReminder = "idle"
+    static let lifetimeReminder = "lifetime"
 
     // The components own the state. The grain routes each message to them, and `WorkflowLifecycle.swift` has the
     // transitions that involve both: starting, ending, restarting and deleting.
@@ -93,6 +94,7 @@ public struct WorkflowGrain: Grain {
         Reminder(WorkflowErasure.reminder) { grain, turn in try grain.workflow.erasure.proceed(&turn) }
         Reminder(retentionReminder) { grain, turn in try grain.expire(&turn) }
         Reminder(idleReminder) { grain, turn in try grain.expireIfIdle(&turn) }
+        Reminder(lifetimeReminder) { grain, turn in try grain.delete(&turn) }
 
         // The events that end steps.
         On(.agentResults) { grain, result, turn in try await grain.taskDidEnd(result, &turn) }
@@ -159,7 +161,7 @@ public struct WorkflowGrain: Grain {
             try grain.workflow.checkExists(context.grain.key)
             return GetForkOrigin.Reply(
                 workflow: grain.workflow.name, owner: grain.workflow.access.encodedOwner,
-                startedAt: grain.workflow.startedAt)
+                copiedUsers: grain.workflow.access.copiedUsers, startedAt: grain.workflow.startedAt)
         }
         Query(GetRunID.self) { grain, _, context in
             try grain.workflow.checkExists(context.grain.key)
@@ -229,6 +231,7 @@ public struct WorkflowGrain: Grain {
             result = .failure(OrchestraError(kind.failureCode, error.message, causeCode: cause.rawValue))
         }
         var completion = StepCompletion(step.name, at: turn.now, result)
+        try workflow.access.addContributors(end.contributors ?? [])
         completion.carriesApproval = end.carriesApproval
         if end.carriesApproval == true { workflow.approvals.carriesApproval = true }
         try await deliver(completion, &turn)
@@ -323,6 +326,9 @@ public struct WorkflowGrain: Grain {
         var attributes = workflow.searchAttributes
         if execution.steps.pending.contains(where: { $0.kind == .approval }) {
             attributes.merge(ApprovalRequest.listingAttributes) { _, builtIn in builtIn }
+        }
+        for user in workflow.access.copiedUsers {
+            attributes.merge(GrainListing.attributes(ofCopiesFrom: user)) { _, builtIn in builtIn }
         }
         return GrainListing(
             name: workflow.name, status: status.rawValue, at: workflow.acceptedAt, owner: workflow.access.ownerID,

@@ -152,12 +152,19 @@ extension WorkflowGrain {
         // A partition's time never goes back, so a later run under the same id gets another run id.
         workflow.runID = String(turn.now.millisecondsSinceEpoch, radix: 36)
         let owner = try event.caller.map { try Caller(encoded: $0) } ?? turn.identity
-        workflow.access = WorkflowAccess(owner: owner, requesters: command?.requesters ?? [])
+        workflow.access = WorkflowAccess(
+            owner: owner, requesters: command?.requesters ?? [], copiedUsers: command?.copiedUsers ?? [])
         workflow.parent = event.parent.flatMap { StepID($0) }
         workflow.priority = event.priority
         workflow.fairnessKey = event.fairnessKey.truncated(toBytes: 200)
         let input = Payload(text: event.input, isJSON: event.inputIsJSON)
         try turn.record(.started(input: input))
+        for source in turn.workflows.latest(event.workflow)?.sources(of: input) ?? [] {
+            try turn.register(asDependentOf: source)
+        }
+        if let lifetime = command?.lifetime {
+            try turn.schedule(WorkflowGrain.lifetimeReminder, at: turn.now + lifetime)
+        }
         if event.parent == nil {
             try turn.workflows.observer?.didStart(event.workflow, input: input, owner: owner, &turn)
         }
@@ -266,6 +273,8 @@ extension WorkflowGrain {
     private func report(_ outcome: StepCompletion.Outcome, to parent: StepID, _ turn: inout Turn) throws {
         var end = StepEnded(step: parent.number, outcome: outcome)
         if case .success = outcome, workflow.approvals.carriesApproval { end.carriesApproval = true }
+        let contributors = try workflow.access.owner().fields.otherRequesters
+        if !contributors.isEmpty { end.contributors = contributors }
         try turn.tell(end, to: WorkflowGrain.type, key: parent.workflow)
     }
 
@@ -356,7 +365,11 @@ extension WorkflowGrain {
         turn.removeAll(from: .journal)
         turn.removeAll(from: DurableList<JSONDocument>.written)
         turn.removeAll(from: .approvals)
-        for reminder in [WorkflowGrain.retentionReminder, WorkflowGrain.idleReminder, WorkflowExecution.reminder] {
+        let reminders = [
+            WorkflowGrain.retentionReminder, WorkflowGrain.idleReminder, WorkflowGrain.lifetimeReminder,
+            WorkflowExecution.reminder,
+        ]
+        for reminder in reminders {
             turn.cancelReminder(reminder)
         }
         let acceptedAt = workflow.acceptedAt
