@@ -29,6 +29,8 @@ import OrchestraWorkflows
 /// Compaction can remove a record before the cut because of a record after it. The backup therefore copies most of the
 /// changelog first, and copies the remainder within `min.compaction.lag.ms` of the cut. It cuts again if it is too
 /// slow.
+///
+/// The records first go to a temporary file. Only the ``LiveRecords`` are then copied from there to the backup.
 package final class Backup {
     private typealias Offsets = [TopicPartition: Int64]
 
@@ -38,6 +40,9 @@ package final class Backup {
     private let storage: ClusterStorage
     private let silos: (any GrainCallHandler)?
     private let writer: BackupWriter
+    /// The temporary file with all records up to the cut.
+    private let spool: BackupWriter
+    private var liveRecords = LiveRecords()
     private let progress: (_ bytes: Int) -> Void
     private let admin: Admin
     /// A client whose end offsets stop at the first open transaction.
@@ -49,6 +54,8 @@ package final class Backup {
     private var copied: Offsets = [:]
     private var progressRecords: [Int32: Bytes] = [:]
     private var blobRecords: [GrainID: Bytes] = [:]
+    /// The ids of the blobs that unprocessed records mention.
+    private var pendingBlobs: Set<String> = []
     /// A topic on which each schema id occurs.
     private var schemaTopics: [Int32: String] = [:]
 
@@ -78,6 +85,7 @@ package final class Backup {
         self.silos = silos
         self.progress = progress
         writer = try BackupWriter(path: path)
+        spool = try BackupWriter(path: path)
         admin = try Admin(storage.kafka, logger: storage.logger)
         stableAdmin = try Admin(storage.kafka, isolation: .readCommitted, logger: storage.logger)
         consumer = try PartitionConsumer(storage.kafka, isolation: .readCommitted, logger: storage.logger)
@@ -112,6 +120,7 @@ package final class Backup {
             }
         }
         try await copy(from: starts, to: cut)
+        try await copyLiveRecords()
         try await copyBlobs()
         try await describeSchemas(manifest().schemas)
         try writer.finish(with: summary)
@@ -260,7 +269,7 @@ package final class Backup {
                     try add(record)
                 }
             }
-            progress(writer.size)
+            progress(spool.size)
         }
     }
 
@@ -275,22 +284,37 @@ package final class Backup {
             default: break
             }
         }
-        if let id = record.value?.schemaID { schemaTopics[id] = topic }
-        summary.recordCount += 1
-        try writer.add(
-            .record(
-                ProducerRecord(
-                    topic: topic, partition: partition, key: record.key, value: record.value, headers: record.headers)))
+        let copy = ProducerRecord(
+            topic: topic, partition: partition, key: record.key, value: record.value, headers: record.headers)
+        liveRecords.note(copy)
+        try spool.add(.record(copy))
+    }
+
+    private func copyLiveRecords() async throws {
+        let reader = try spool.readBack()
+        while let entries = try reader.nextBlock() {
+            for case .record(let record) in entries {
+                guard try await liveRecords.keeps(record, codec: storage.codec) else { continue }
+                if let id = record.value?.schemaID { schemaTopics[id] = record.topic }
+                if record.topic != Topics.state { pendingBlobs.formUnion(BlobID.all(in: record.value ?? [])) }
+                summary.recordCount += 1
+                try writer.add(.record(record))
+            }
+            progress(writer.size)
+        }
     }
 
     private func copyBlobs() async throws {
-        for value in blobRecords.values {
+        for (grain, value) in blobRecords {
             guard let state = try EncodedState(await storage.codec.decode(GrainStateRecord.self, from: value)),
                 let object = try MessageCoding.decode(BlobRecord.self, from: state.bytes).storedObject
             else { continue }
+            // A released blob only waits for its deletion, unless a record that refers to it again is on its way.
+            let id = Tenant(owning: grain.key).localName(of: grain.key)
+            guard object.use != .released || pendingBlobs.contains(id) else { continue }
             guard let contents = try await storage.blobs.read(object.key) else {
                 // A blob without references may never have been written, or may have expired since the cut.
-                guard object.isReferenced else { continue }
+                guard object.use == .referenced else { continue }
                 throw OrchestraError(
                     .notFound, "The blob \(object.key) is not in \(storage.blobs).",
                     nextStep: "Run this command with the same blobs.* settings as the silos.")

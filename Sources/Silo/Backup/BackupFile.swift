@@ -96,9 +96,7 @@ final class BackupWriter {
 
     func finish(with summary: BackupSummary) throws {
         try add(.summary(summary))
-        try flush()
-        try write(BackupFormat.bytes(of: 0) + BackupFormat.bytes(of: 0))
-        try write(Bytes(digest.finalize()))
+        try writeEnd()
         try file.synchronize()
         do {
             try FileManager.default.moveItem(atPath: temporaryPath, toPath: path)
@@ -107,6 +105,19 @@ final class BackupWriter {
                 .conflict, "Cannot create \(path): \(error.localizedDescription)", nextStep: "Choose another file name."
             )
         }
+    }
+
+    /// Ends the file without giving it its name, and returns a reader. The file's contents last as long as that reader.
+    func readBack() throws -> BackupReader {
+        try writeEnd()
+        defer { unlink(temporaryPath) }
+        return try BackupReader(path: temporaryPath)
+    }
+
+    private func writeEnd() throws {
+        try flush()
+        try write(BackupFormat.bytes(of: 0) + BackupFormat.bytes(of: 0))
+        try write(Bytes(digest.finalize()))
     }
 
     private func flush() throws {

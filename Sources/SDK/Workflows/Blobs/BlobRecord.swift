@@ -38,14 +38,28 @@ package struct BlobRecord: BuiltInGrain, Codable {
     private var contents: Contents?
     /// The number of workflows and effect records that refer to the blob.
     private var references = 0
+    /// Whether a reference was removed after the latest reservation.
+    private var isReleased = false
     private var expiresAt: Timestamp?
     /// The keys of expired objects whose deletion has not been confirmed.
     private var garbage: [String] = []
 
     package init() {}
 
-    /// The blob's key in the store and whether anything refers to it, or `nil` if the blob has expired.
-    package var storedObject: (key: String, isReferenced: Bool)? { contents.map { ($0.objectKey, references > 0) } }
+    /// The reason why a blob still exists.
+    package enum Use: Sendable {
+        /// It was stored or reserved, and may be about to get a reference.
+        case reserved
+        case referenced
+        /// Its last reference is gone, so it only waits for the end of its grace period.
+        case released
+    }
+
+    /// The blob's key in the store and its use, or `nil` if the blob has expired.
+    package var storedObject: (key: String, use: Use)? {
+        let use: Use = references > 0 ? .referenced : isReleased ? .released : .reserved
+        return contents.map { ($0.objectKey, use) }
+    }
 
     /// Keeps the blob for at least another grace period. With `info`, it creates the blob if necessary.
     struct Reserve: GrainCommand {
@@ -87,11 +101,13 @@ package struct BlobRecord: BuiltInGrain, Codable {
                 blob.contents = Contents(info: info, objectKey: key)
                 try BlobUsage.add(max(info.size, BlobUsage.minimumSize), &turn)
             }
+            blob.isReleased = false
             try blob.restartGracePeriod(&turn)
             return blob.contents
         }
         Command(Count.self) { blob, count, turn in
             blob.references += count.change
+            blob.isReleased = count.change < 0
             try blob.restartGracePeriod(&turn)
             return NoReply()
         }
@@ -103,6 +119,8 @@ package struct BlobRecord: BuiltInGrain, Codable {
         Reminder("expire") { blob, turn in try blob.expire(&turn) }
         // This runs after the turn that expired the contents has committed, and repeats until the store confirms.
         Reminder("delete") { blob, turn in
+            // A changed backup could name any object of the store.
+            blob.garbage.removeAll { !ObjectKey.namesBlob($0) }
             for key in blob.garbage { turn.workflows.blobs.delete(key, record: turn.key) }
             if !blob.garbage.isEmpty { try turn.schedule("delete", at: turn.now + deletionRetryDelay) }
         }
