@@ -65,10 +65,14 @@ extension Agent {
         handler.handle(SummaryTask.self, with: runner.operation(runner.summarize))
         handler.handle(PlanTask.self, with: runner.operation(runner.planPublicCall))
         handler.handle(ToolTask.self, with: runner.operation(runner.callTool))
-        // An evaluation has its own budget, and must not use up the budget of real conversations.
-        var evaluated = runner
-        evaluated.budget = nil
-        handler.handle(DryRun.self, with: evaluated.operation(evaluated.dryRun))
+        // An operator's evaluation has its own budget, and must not use up that of real conversations. For everyone else,
+        // it must not be a way around that budget.
+        var unbudgeted = runner
+        unbudgeted.budget = nil
+        handler.handle(DryRun.self) { [unbudgeted] task, context in
+            let evaluated = context.caller.isOperator ? unbudgeted : runner
+            return try await evaluated.operation(evaluated.dryRun)(task, context)
+        }
 
         guard let toolPool = runner.toolPool else { return [handler] }
         var tools = TaskHandler(toolPool.handler, source: .tools, pool: toolPool.pool, concurrency: concurrency)

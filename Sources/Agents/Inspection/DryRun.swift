@@ -27,6 +27,8 @@ package struct DryRun: ConversationTask {
         package var usage: TokenUsage?
         package var milliseconds: Int64 = 0
         package var model: String?
+        /// The agent's budget, if the run has counted against it.
+        package var budget: Budget?
         /// The responses and tool results so far.
         var messages: [ChatMessage] = []
         /// The agent that continues the answer.
@@ -217,7 +219,13 @@ package struct DryRun: ConversationTask {
 
 extension AgentRunner {
     func dryRun(_ task: DryRun, _ context: AgentContext) async throws -> DryRun.Result {
-        try await task.run(by: self, context)
+        var context = context
+        if task.model != nil {
+            context.kernel = context.kernel.restrictingModels(adding: [settings.model].compactMap(\.self) + fallbacks)
+        }
+        var result = try await task.run(by: self, context)
+        result.budget = budget ?? result.budget
+        return result
     }
 }
 

@@ -38,6 +38,8 @@ public struct Kernel: Sendable {
     package var prices = ModelPrices()
     /// The models that requests can select by name.
     package var catalog: ModelCatalog?
+    /// The only models that requests may name, or `nil` if the application chooses them.
+    package var allowedModels: Set<String>?
     /// Reads attachments from the blob store of the task's tenant.
     package var loadBlob: BlobLoader?
     /// The identity on whose behalf the task runs.

@@ -1,6 +1,7 @@
 import Logging
 import OrchestraCore
 package import OrchestraModels
+import Synchronization
 import Tracing
 
 /// Sends single requests to models. These methods run no middleware and no tools.
@@ -17,9 +18,20 @@ extension Kernel {
 
     /// Returns the client that a model reference selects, and the model's id at that client.
     package func model(_ reference: String?) throws(ModelError) -> (client: any ChatCompletion, id: String) {
+        try checkAllowed(reference)
         if let reference, let client = try catalog?.client(for: reference) { return (client, client.defaultModel) }
         guard let chatCompletion else { throw ModelError(.badConfiguration, "This kernel has no model.") }
         return (chatCompletion, reference ?? chatCompletion.defaultModel)
+    }
+
+    /// Throws `badConfiguration` if a user has chosen a model that the operator has not configured.
+    package func checkAllowed(_ reference: String?) throws(ModelError) {
+        guard let reference, let allowedModels, !allowedModels.contains(reference) else { return }
+        throw ModelError(
+            .badConfiguration, "The model \"\(reference.prefix(100))\" is not configured.",
+            nextStep:
+                "Use one of: \(allowedModels.sorted().joined(separator: ", ")). Only an operator can name other models."
+        )
     }
 
     /// Loads the attachments that a model can read from the blob store. Text files become text parts.
@@ -70,12 +82,16 @@ extension Kernel {
         let settle = try await limiter?.admit(&request, model: pricedName, prices: prices)
         let started = ContinuousClock.now
         let operation = AgentTelemetry.ModelOperation(provider: client.providerName, requestModel: model)
+        let receivedBytes = Atomic(0)
         let response: ChatResponse
         do throws(ModelError) {
             response = try await traced(operation.spanName, ofKind: .client) { span throws(ModelError) in
                 var response =
                     if let receive {
-                        try await client.stream(request, receive: receive)
+                        try await client.stream(request) { chunk in
+                            receivedBytes.add(chunk.byteCount, ordering: .relaxed)
+                            try await receive(chunk)
+                        }
                     } else {
                         try await client.complete(request)
                     }
@@ -89,7 +105,8 @@ extension Kernel {
             operation.record(error, duration: started.duration(to: .now))
             // Models other than `ModelClient` do not notify the observer themselves.
             if error.code == .rateLimited { RateLimitObserver.current?.notify() }
-            if error.isFree { await settle?(TokenUsage(inputTokens: 0, outputTokens: 0)) }
+            await settle?(
+                error.usage(sentBytes: request.promptBytes, receivedBytes: receivedBytes.load(ordering: .relaxed)))
             logger.debug("\(operation.spanName)", metadata: [AgentTelemetry.Name.errorType: "\(error.code)"])
             throw error
         }
@@ -106,6 +123,14 @@ extension Kernel {
             throw ModelError(
                 .badResponse, "The response ended with the finish reason \"\(response.finishReason.rawValue)\".",
                 isRetriable: true)
+        }
+    }
+}
+
+extension ResponseChunk {
+    fileprivate var byteCount: Int {
+        switch self {
+        case .text(let piece), .reasoning(let piece): piece.utf8.count
         }
     }
 }

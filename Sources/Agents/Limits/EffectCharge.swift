@@ -28,7 +28,7 @@ final class EffectCharge: Sendable {
         quota = try context.cluster.acrossTenants.grain(
             Quota.self, key: budget.key(in: Tenant(owning: context.workflowID)))
         reservation = Quota.Reserve(
-            id: id, amount: max(amount?.micros ?? 0, 0),
+            id: id, amount: amount?.magnitude.micros ?? 0,
             limit: isApproved ? EffectCharge.unlimited : budget.limit.micros, time: budget.period?.wholeMilliseconds,
             isOpen: true, budget: isApproved ? nil : budget.name)
         self.isApproved = isApproved

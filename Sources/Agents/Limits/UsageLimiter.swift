@@ -1,4 +1,4 @@
-import OrchestraCore
+package import OrchestraCore
 import OrchestraGrains
 package import OrchestraKernel
 package import OrchestraModels
@@ -11,6 +11,8 @@ package struct UsageLimiter: ModelRequestLimiter {
     package var tenantRequestsPerMinute: Int?
     /// The budgets of the task's agent and of the teams that it works for.
     var budgets: [Budget] = []
+    /// Returns the budget that covers all model requests of a tenant, if it has one.
+    package var tenantBudget: @Sendable (Tenant) -> Budget? = { _ in nil }
     /// The remaining cost limit of the current message.
     var cost: Money?
     /// A client that adds no tenant prefix to keys, because limits are cluster-wide unless they are declared per
@@ -30,6 +32,9 @@ package struct UsageLimiter: ModelRequestLimiter {
 
     package init() {}
 
+    /// The budgets that every request of the task counts against.
+    private var chargedBudgets: [Budget] { [tenant == .none ? nil : tenantBudget(tenant)].compactMap(\.self) + budgets }
+
     /// The reservations of one request. The unused part is refunded when the actual cost is known.
     struct Permit: Sendable {
         fileprivate var reservations: [(grain: GrainReference<Quota>, id: String)] = []
@@ -37,18 +42,21 @@ package struct UsageLimiter: ModelRequestLimiter {
 
         func settle(_ usage: TokenUsage?) async {
             // If the server reports no usage, keep the whole reservation, because the request may have cost that much.
-            guard let price, let usage else { return }
-            for (grain, id) in reservations {
-                // The response is already paid for and must not be lost. If this fails, the reserved amount counts.
-                _ = try? await grain.send(Quota.Settle(id: id, amount: price.cost(of: usage).micros))
-            }
+            guard let price, let usage, !reservations.isEmpty else { return }
+            // The task may have been cancelled, and the reservation would then count in full.
+            await Task { [reservations] in
+                for (grain, id) in reservations {
+                    // The response is already paid for and must not be lost. If this fails, the reserved amount counts.
+                    _ = try? await grain.send(Quota.Settle(id: id, amount: price.cost(of: usage).micros))
+                }
+            }.value
         }
     }
 
     package func admit(
         _ request: inout EmbeddingRequest, budget: Budget?, model: String, prices: ModelPrices
     ) async throws(ModelError) -> Settlement {
-        let budgets = budgets + [budget].compactMap(\.self)
+        let budgets = chargedBudgets + [budget].compactMap(\.self)
         guard !budgets.isEmpty else { return Permit().settle }
         let price = try prices.price(of: model)
         // A text has at most one token per byte, and a few tokens that mark its start and end.
@@ -84,6 +92,7 @@ package struct UsageLimiter: ModelRequestLimiter {
         -> Settlement
     {
         var permit = Permit()
+        let budgets = chargedBudgets
         if !budgets.isEmpty || cost != nil {
             let price = try prices.price(of: model)
             let written = request.settings.maxTokens ?? UsageLimiter.defaultOutputTokens
@@ -125,13 +134,17 @@ package struct UsageLimiter: ModelRequestLimiter {
     > {
         let end = ContinuousClock.now + UsageLimiter.maximumWait
         while true {
-            let (grain, decision): (GrainReference<Quota>, Quota.Decision)
-            do throws(OrchestraError) {
+            let grain: GrainReference<Quota>
+            let decision: Quota.Decision
+            do {
                 grain = try cluster.grain(Quota.self, key: name)
-                decision = try await grain.send(reservation)
+                // A cancelled call could still reserve the amount, and nothing would settle it.
+                decision = try await Task { [grain] in try await grain.send(reservation) }.value
             } catch {
                 throw ModelError(
-                    .serverError, "The usage limits could not be checked: \(error.message)", cause: error,
+                    .serverError,
+                    "The usage limits could not be checked: \((error as? OrchestraError)?.message ?? "\(error)")",
+                    cause: error,
                     isRetriable: true)
             }
             guard case .rejected(let left, let milliseconds) = decision else { return grain }
@@ -160,6 +173,16 @@ extension Kernel {
     package var usageLimiter: UsageLimiter {
         get { limiter as? UsageLimiter ?? UsageLimiter() }
         set { limiter = newValue }
+    }
+
+    /// Returns the kernel with the operator's limits on the models that a user may choose.
+    ///
+    /// - Parameter own: The models that the application itself uses for this work.
+    package func restrictingModels(adding own: [String] = []) -> Kernel {
+        guard !caller.isOperator else { return self }
+        var kernel = self
+        kernel.allowedModels = Set((catalog?.names ?? []) + own + [chatCompletion?.defaultModel].compactMap(\.self))
+        return kernel
     }
 
     /// Returns the kernel with a budget that its model requests count against.

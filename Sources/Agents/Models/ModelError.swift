@@ -104,6 +104,18 @@ public struct ModelError: Error, Sendable, CustomStringConvertible {
         }
     }
 
+    /// Returns the estimated usage of a request that has ended with this error, or `nil` if the model may have generated
+    /// a whole response.
+    ///
+    /// A user can cause cancellations and filtered responses at will, so these count only what was sent and received.
+    package func usage(sentBytes: Int, receivedBytes: Int) -> TokenUsage? {
+        if isFree { return TokenUsage(inputTokens: 0, outputTokens: 0) }
+        guard code == .cancelled || code == .contentFiltered else { return nil }
+        return TokenUsage(
+            inputTokens: sentBytes / TokenEstimate.bytesPerToken,
+            outputTokens: receivedBytes / TokenEstimate.bytesPerToken)
+    }
+
     /// Returns the error for a truncated response. A partial tool call must not run, and a partial answer must not
     /// count as complete.
     package static func cutOff(_ response: ChatResponse) -> ModelError {

@@ -29,6 +29,9 @@ public struct Money: Codable, Sendable, Hashable, Comparable, CustomStringConver
         return Money(micros: overflow ? (micros < 0 ? .min : .max) : sum)
     }
 
+    /// The amount without its sign.
+    package var magnitude: Money { micros < 0 ? negated : self }
+
     /// The amount with the opposite sign.
     package var negated: Money { Money(micros: micros == .min ? .max : -micros) }
 

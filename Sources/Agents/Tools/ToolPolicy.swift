@@ -101,7 +101,7 @@ public struct ToolPolicy: Sendable {
     /// ```
     ///
     /// - Parameters:
-    ///   - amount: The amount that the call moves or costs. A negative amount counts as zero.
+    ///   - amount: The amount that the call moves or costs. A negative amount counts by its magnitude.
     ///   - budget: The budget. Tools and agents that use the same name share it. Only one budget is charged. If the
     ///     policy already has another, every call counts as exceeding this one, and needs its approval.
     ///   - group: The group whose members may approve a call if the rest of the budget is less than its amount.
@@ -116,7 +116,7 @@ public struct ToolPolicy: Sendable {
             approvers: group, timeout: timeout, onTimeout: onTimeout, allowsSelfApproval: allowsSelfApproval)
         approval.reason = "It exceeds the budget \(budget.name)."
         // A second budget must not lower the amount that the first one is charged.
-        var policy = costing(spendingLimit == nil ? amount : max(amount, self.amount ?? amount))
+        var policy = costing(spendingLimit == nil ? amount : ToolPolicy.larger(amount, self.amount) ?? amount)
         policy.add(SpendingLimit(budget: budget, approval: approval))
         return policy
     }
@@ -179,11 +179,16 @@ extension ToolPolicy {
     /// Whether runs must coordinate through an ``EffectRecord``. Otherwise the journal of the call's step is enough.
     var needsRecord: Bool { kind == .once || identity != nil || spendingLimit != nil || !approvals.isEmpty }
 
+    /// Returns the amount that counts more against a budget.
+    private static func larger(_ first: Money?, _ second: Money?) -> Money? {
+        [first, second].compactMap(\.self).max { $0.magnitude < $1.magnitude }
+    }
+
     /// Returns a policy that is as strict as both this one and another. The larger amount applies. If both have a
     /// subject or a budget, this one's applies.
     func combined(with other: ToolPolicy) -> ToolPolicy {
         var policy = ToolPolicy(kind: max(kind, other.kind), identity: identity ?? other.identity)
-        policy.amount = [amount, other.amount].compactMap(\.self).max()
+        policy.amount = ToolPolicy.larger(amount, other.amount)
         policy.approvals = approvals + other.approvals.filter { !approvals.contains($0) }
         for case let limit? in [spendingLimit, other.spendingLimit] { policy.add(limit) }
         return policy

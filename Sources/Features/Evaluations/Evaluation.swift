@@ -27,6 +27,10 @@ public struct Evaluation: Workflow, DerivedWorkflow, AdministrativeWorkflow {
     package static let defaultConversationCount = 50
     /// The maximum number of scorers.
     static let maximumScorers = 10
+    /// The maximum number of tool calls, and of earlier messages, in one case.
+    static let maximumCaseLength = 2_048
+    /// The maximum number of characters in the name of a model.
+    package static let maximumModelLength = 200
 
     /// The progress of a running evaluation.
     public struct Progress: Codable, Sendable, Hashable {
@@ -131,13 +135,15 @@ public struct Evaluation: Workflow, DerivedWorkflow, AdministrativeWorkflow {
         dryRun.budget = budget.map { Budget(name: context.id, limit: $0, perTenant: true) }
         var result = CaseResult(source)
         do {
-            result = CaseResult(try await dryRun.execute(on: candidate ?? agent, step: step, context))
+            let answered = try await dryRun.execute(on: candidate ?? agent, step: step, context)
+            result = CaseResult(answered)
             result.input = input ?? result.input
             for name in scorers ?? [] {
                 result.scores[name] = try await Scorer.score(result, with: name, step: "\(step), \(name)", context)
             }
             guard let rubric else { return result }
-            let task = Judge(result: result, rubric: rubric, model: judgeModel, budget: dryRun.budget)
+            let task = Judge(
+                result: result, rubric: rubric, model: judgeModel, budget: dryRun.budget, agentBudget: answered.budget)
             let verdict = try await context.executeActivity(
                 Judge.activity, task, step: "\(step), judge", timeout: .hours(1))
             result.scores[Judge.scoreName] = verdict.score

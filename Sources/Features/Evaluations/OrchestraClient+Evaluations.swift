@@ -81,6 +81,15 @@ extension Evaluation {
                 "Select 1 to \(Evaluation.maximumCases) conversations or cases."
             ),
             (Set(conversations ?? []).count == conversations?.count ?? 0, "A conversation is selected twice."),
+            (
+                (cases ?? []).allSatisfy {
+                    max($0.toolCalls?.count ?? 0, $0.history?.count ?? 0) <= Evaluation.maximumCaseLength
+                }, "A case can have at most \(Evaluation.maximumCaseLength) tool calls, and as many earlier messages."
+            ),
+            (
+                [model, judgeModel].allSatisfy { $0?.unicodeScalars.count ?? 0 <= Evaluation.maximumModelLength },
+                "A model's name can have at most \(Evaluation.maximumModelLength) characters."
+            ),
             ((1...100).contains(concurrency ?? 1), "The concurrency must be from 1 to 100."),
             (budget.map { $0.micros > 0 && $0.micros < 1 << 60 } ?? true, "The budget must be a positive amount."),
             (

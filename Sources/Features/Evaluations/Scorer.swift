@@ -63,6 +63,8 @@ struct Judge: Codable, Sendable {
     var rubric: String
     var model: String?
     var budget: Budget?
+    /// The budget of the agent under test, unless an operator runs the evaluation.
+    var agentBudget: Budget?
 
     static let activity = Activity("orchestra.evaluation.judge") { (judge: Judge, context) -> Verdict in
         let instructions = """
@@ -78,7 +80,8 @@ struct Judge: Codable, Sendable {
         let request = ChatRequest(
             messages: [.system(instructions), .user(try MessageCoding.text(judge.result))],
             settings: ExecutionSettings(model: judge.model))
-        let text = try await context.kernel.charging(judge.budget).complete(request).message.content
+        let kernel = context.kernel.restrictingModels().charging(judge.budget).charging(judge.agentBudget)
+        let text = try await kernel.complete(request).message.content
         // Models often wrap JSON in a code block or in a sentence.
         let object = String(text.drop { $0 != "{" }.reversed().drop { $0 != "}" }.reversed())
         guard let verdict = try? MessageCoding.decode(Verdict.self, from: Bytes(object.utf8)),

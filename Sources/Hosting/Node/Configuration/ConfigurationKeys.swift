@@ -268,6 +268,14 @@ package struct ConfigurationKeys: Sendable {
         "agent.tenant.requests.per.minute", in: 0...1_000_000, default: 0, usedBy: ["up", "agent"],
         help: "The number of model requests per minute that all workers together may send for one tenant. 0 sets no "
             + "limit.")
+    let agentTenantBudget = ConfigurationKey<PerTenant>.perTenant(
+        "agent.tenant.budget.limit", example: "50,acme=500", usedBy: ["up", "agent"],
+        help:
+            "The amount that all model requests of one tenant may cost in a period, in whole units of the currency of "
+            + "agent.prices. By default, there is no limit.")
+    let agentTenantBudgetPeriod = ConfigurationKey<Duration>.duration(
+        "agent.tenant.budget.period", in: .minutes(1) ... .days(366), default: "30d", usedBy: ["up", "agent"],
+        help: "The length of the sliding window in which spending counts toward agent.tenant.budget.limit.")
     let agentInternalHosts = ConfigurationKey<[String]>.list(
         "agent.internal.hosts", allowed: "names, separated by commas", usedBy: ["up", "agent"],
         help: "The host names of MCP servers (agent.mcp.NAME) that may resolve to a private address. By default, only "

@@ -49,6 +49,7 @@ extension Node {
         kernel.usageLimiter.requestsPerMinute = rate > 0 ? rate : nil
         let tenantRate = context.configuration[ConfigurationKeys.agentTenantRate]
         kernel.usageLimiter.tenantRequestsPerMinute = tenantRate > 0 ? tenantRate : nil
+        kernel.usageLimiter.tenantBudget = context.configuration.tenantBudget
         var configuration = AgentWorkerConfiguration(
             nodeID: context.nodeID, kafka: context.kafka, kernel: kernel,
             concurrency: concurrency)
@@ -160,6 +161,18 @@ extension ModelCatalog {
                     return "The agent \(agent.name) cannot use \(reference). \(error.message) \(error.nextStep ?? "")"
                 }
             }
+        }
+    }
+}
+
+extension ResolvedConfiguration {
+    /// Returns the budget for all model requests of a tenant, if the operator has set one.
+    fileprivate var tenantBudget: @Sendable (Tenant) -> Budget? {
+        let limits = optional(ConfigurationKeys.agentTenantBudget)
+        let period = self[ConfigurationKeys.agentTenantBudgetPeriod]
+        return { tenant in
+            guard let limit = limits?.byName[tenant.name] ?? limits?.standard else { return nil }
+            return Budget(name: "orchestra.tenant", limit: .units(Double(limit)), period: period, perTenant: true)
         }
     }
 }
