@@ -50,11 +50,12 @@ extension ToolContext {
 extension TenantBlobs {
     /// Returns an attachment that a message can refer to. Data is moved to the store, and a blob is checked.
     ///
-    /// - Parameter salt: Text that makes the id differ from the id that other users get for the same contents.
-    package func store(_ attachment: Attachment, salt: String = "") async throws(OrchestraError) -> Attachment {
+    /// - Parameter owner: The owner id of the user who uploads it. Other users get another id for the same contents,
+    ///   and the deletion of this user removes the blob.
+    package func store(_ attachment: Attachment, owner: String? = nil) async throws(OrchestraError) -> Attachment {
         switch attachment.source {
         case .data(let bytes) where isAvailable:
-            let id = try await write(bytes, mediaType: attachment.mediaType, name: attachment.name, salt: salt)
+            let id = try await write(bytes, mediaType: attachment.mediaType, name: attachment.name, owner: owner)
             return Attachment(.blob(id), mediaType: attachment.mediaType, name: attachment.name)
         case .blob(let id):
             let info = try await keep(id)

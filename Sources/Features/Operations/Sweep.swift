@@ -88,8 +88,10 @@ package enum Sweep: Codable, Sendable {
                 ofCopiesFrom: Caller.identities(named: user, in: tenant)[0].requesterID ?? "")
         case .grains(let type, let user):
             search = GrainSearch(try GrainType(type), query: nil, limit: limit)
-            // Sessions and shared memories have the data of several users, so only effects have an owner.
-            if let user, type == EffectRecord.type.name { search.owners = Sweep.owners(named: user, cluster) }
+            // Sessions and shared memories have the data of several users, so they have no owner.
+            if let user, [EffectRecord.type.name, BlobRecord.type.name].contains(type) {
+                search.owners = Sweep.owners(named: user, cluster)
+            }
         }
         search.tenant = tenant
         search.after = cursor
@@ -149,9 +151,8 @@ extension BatchOperation.Subject {
     /// - Parameter time: The time at which the operation was accepted. Workflows from that time on do not match, so
     ///   that the sweep ends.
     package func sweeps(startingAt time: Timestamp) -> [Sweep] {
-        let types = Application(including: [.conversations, .knowledge, .sessions]).builtInGrains.filter {
-            $0 is any ErasableGrain.Type
-        }.map { $0.type.name }
+        let builtIn = Application(including: [.conversations, .knowledge, .sessions]).builtInGrains + [BlobRecord.self]
+        let types = builtIn.filter { $0 is any ErasableGrain.Type }.map { $0.type.name }
         switch self {
         case .workflows(var filter, let action):
             filter.until = min(filter.until ?? time, time)

@@ -10,7 +10,6 @@ import OrchestraWorkflows
 /// A blob belongs to a tenant. Within the tenant, its id is the permission to read it. An id is a digest of the
 /// contents.
 struct BlobEndpoint: Sendable {
-
     let bodies: RequestBodies
 
     /// Handles `POST /v1/blobs`. The body is the blob's contents.
@@ -28,7 +27,7 @@ struct BlobEndpoint: Sendable {
         let blobs = context.cluster.blobs(of: try context.principal.key("blob", isChange: true))
         return try await bodies.readLarge(request, context: context) { body in
             let id = try await blobs.write(
-                Array(body.readableBytesView), mediaType: mediaType, name: name, salt: context.caller.ownerID ?? "")
+                Array(body.readableBytesView), mediaType: mediaType, name: name, owner: context.caller.ownerID)
             var reply = try Reply(API.Blob(id: id, mediaType: mediaType, name: name, size: body.readableBytes))
             reply.headers[.location] = "/v1/blobs/\(id)"
             return reply

@@ -14,7 +14,6 @@ import ServiceLifecycle
 struct ConversationEndpoint: Sendable {
     /// The agents that hold conversations.
     let agents: [Agent]
-
     let streams: ConcurrencyLimiter
     let admission: WorkflowAdmission
 
@@ -68,12 +67,11 @@ struct ConversationEndpoint: Sendable {
         let attachments = (body.attachments ?? []).map(Attachment.init(requested:))
         context.audit?.note(["agent": body.agent])
         try admission.limits.check(largeInputSize: body.text.utf8.count)
-
         try await admission.checkQuota(id, size: body.text.utf8.count, calls)
         let agent = try agents.named(body.agent).name
         var stored: [Attachment] = []
         for attachment in attachments {
-            stored.append(try await calls.cluster.blobs(of: id).store(attachment, salt: context.caller.ownerID ?? ""))
+            stored.append(try await calls.cluster.blobs(of: id).store(attachment, owner: context.caller.ownerID))
         }
         let message = Message(
             text: body.text, attachments: stored, id: body.message, ifBusy: body.ifBusy ?? .queue,

@@ -117,7 +117,7 @@ struct CompletionRequest: Sendable {
                 guard let attachment = part.attachment else { continue }
                 do {
                     messages[index].parts[position] = ContentPart(
-                        try await blobs.store(attachment, salt: caller.ownerID ?? ""))
+                        try await blobs.store(attachment, owner: caller.ownerID))
                 } catch {
                     // Clients send the whole chat every time, so an expired blob must not fail all later messages.
                     guard error.code == .notFound, index < messages.count - 1 else { throw error }

@@ -91,7 +91,7 @@ struct SocketRequest {
         var stored: [Attachment] = []
         for attachment in attachments {
             let blobs = user.calls.cluster.blobs(of: conversation.id)
-            stored.append(try await blobs.store(attachment, salt: user.caller.ownerID ?? ""))
+            stored.append(try await blobs.store(attachment, owner: user.caller.ownerID))
         }
         try await conversation.post(text, attachments: stored, messageID: message, ifBusy: request.ifBusy ?? .queue)
         return API.Socket.ConversationResult(conversationId: conversation.id, message: message)

@@ -1,5 +1,6 @@
 package import OrchestraCore
 package import OrchestraGrains
+package import OrchestraRecords
 
 /// The facts about a stored blob.
 package struct BlobInfo: Codable, Sendable, Hashable {
@@ -16,7 +17,7 @@ package struct BlobInfo: Codable, Sendable, Hashable {
 ///
 /// If the same contents are stored again after they have expired, they get a new object key. A delayed deletion can
 /// therefore never remove contents that are in use.
-package struct BlobRecord: BuiltInGrain, Codable {
+package struct BlobRecord: ErasableGrain, Codable {
     package static let type: GrainType = "blob-record"
     package static let access = AccessPolicy<Self>([
         .command(Reserve.self, requiring: [.run, .manage]),
@@ -28,6 +29,8 @@ package struct BlobRecord: BuiltInGrain, Codable {
     /// waiting in other partitions.
     private static let catchUpTime = Duration.minutes(10)
     private static let deletionRetryDelay = Duration.minutes(1)
+    /// The grace period of a blob whose user or tenant was deleted.
+    private static let erasedGracePeriod = Duration.seconds(1)
 
     /// The state of the blob's contents.
     struct Contents: Codable, Sendable {
@@ -35,16 +38,30 @@ package struct BlobRecord: BuiltInGrain, Codable {
         var objectKey: String
     }
 
+    private enum Removal: String, Codable {
+        /// A reference was removed after the latest reservation.
+        case released
+        /// The blob's user or tenant was deleted after the latest upload.
+        case erased
+    }
+
     private var contents: Contents?
     /// The number of workflows and effect records that refer to the blob.
     private var references = 0
-    /// Whether a reference was removed after the latest reservation.
-    private var isReleased = false
+    /// The reason why the blob is no longer wanted, unless something refers to it again.
+    private var removal: Removal?
+    /// The owner id of the user who has uploaded the blob. Other blobs belong only to their tenant.
+    private var owner: String?
+
     private var expiresAt: Timestamp?
     /// The keys of expired objects whose deletion has not been confirmed.
     private var garbage: [String] = []
 
     package init() {}
+
+    package var listing: GrainListing? {
+        contents == nil || removal == .erased ? nil : .erasable(owner: owner, at: Timestamp(millisecondsSinceEpoch: 0))
+    }
 
     /// The reason why a blob still exists.
     package enum Use: Sendable {
@@ -57,7 +74,7 @@ package struct BlobRecord: BuiltInGrain, Codable {
 
     /// The blob's key in the store and its use, or `nil` if the blob has expired.
     package var storedObject: (key: String, use: Use)? {
-        let use: Use = references > 0 ? .referenced : isReleased ? .released : .reserved
+        let use: Use = references > 0 ? .referenced : removal == nil ? .reserved : .released
         return contents.map { ($0.objectKey, use) }
     }
 
@@ -65,6 +82,7 @@ package struct BlobRecord: BuiltInGrain, Codable {
     struct Reserve: GrainCommand {
         typealias Reply = Contents?
         var info: BlobInfo?
+        var owner: String?
     }
 
     /// Adds or removes references. Commands between grains are applied exactly once.
@@ -82,10 +100,12 @@ package struct BlobRecord: BuiltInGrain, Codable {
         struct Reply: Codable, Sendable {
             var contents: Contents?
             var references: Int
+            var isErased: Bool
+
         }
     }
 
-    static let essentialCommands: Set<String> = [Count.name, ConfirmDeletion.name]
+    static let essentialCommands: Set<String> = [Count.name, ConfirmDeletion.name, EraseData.name]
 
     package static let handlers = Handlers<Self> {
         Command(Reserve.self) { blob, reserve, turn in
@@ -101,18 +121,31 @@ package struct BlobRecord: BuiltInGrain, Codable {
                 blob.contents = Contents(info: info, objectKey: key)
                 try BlobUsage.add(max(info.size, BlobUsage.minimumSize), &turn)
             }
-            blob.isReleased = false
+            if let info = reserve.info {
+                blob.contents?.info = info
+                blob.owner = reserve.owner
+            }
+            if reserve.info != nil || blob.removal == .released { blob.removal = nil }
             try blob.restartGracePeriod(&turn)
             return blob.contents
         }
         Command(Count.self) { blob, count, turn in
             blob.references += count.change
-            blob.isReleased = count.change < 0
+            if blob.removal != .erased { blob.removal = count.change < 0 ? .released : nil }
             try blob.restartGracePeriod(&turn)
             return NoReply()
         }
         Command(ConfirmDeletion.self) { blob, confirmation, turn in
             blob.garbage.removeAll { $0 == confirmation.objectKey }
+            try blob.restartGracePeriod(&turn)
+            return NoReply()
+        }
+        // Workflows that still refer to the blob keep it. Those of the deleted user are about to release it.
+        Command(EraseData.self) { blob, erasure, turn in
+            guard blob.isCovered(by: erasure.source) else { return NoReply() }
+            blob.contents?.info.name = nil
+            blob.owner = nil
+            blob.removal = .erased
             try blob.restartGracePeriod(&turn)
             return NoReply()
         }
@@ -124,11 +157,22 @@ package struct BlobRecord: BuiltInGrain, Codable {
             for key in blob.garbage { turn.workflows.blobs.delete(key, record: turn.key) }
             if !blob.garbage.isEmpty { try turn.schedule("delete", at: turn.now + deletionRetryDelay) }
         }
-        Query(Describe.self) { blob, _, _ in Describe.Reply(contents: blob.contents, references: blob.references) }
+        Query(Describe.self) { blob, _, _ in
+            Describe.Reply(contents: blob.contents, references: blob.references, isErased: blob.removal == .erased)
+        }
+    }
+
+    private func isCovered(by source: EraseData.Source) -> Bool {
+        switch source {
+        case .everything: true
+        case .user(let owners): owner.map(owners.contains) ?? false
+        case .workflow: false
+        }
     }
 
     private mutating func restartGracePeriod(_ turn: inout Turn) throws {
-        expiresAt = references > 0 || contents == nil ? nil : turn.now + turn.workflows.blobs.gracePeriod
+        let period = removal == .erased ? BlobRecord.erasedGracePeriod : turn.workflows.blobs.gracePeriod
+        expiresAt = references > 0 || contents == nil ? nil : turn.now + period
         if let expiresAt { try turn.schedule("expire", at: expiresAt) } else { turn.cancelReminder("expire") }
         if references == 0, contents == nil, garbage.isEmpty { turn.deleteState() }
     }

@@ -16,11 +16,12 @@ package struct TenantBlobs: Sendable {
 
     /// Stores some contents. They are kept for the grace period, and then for as long as a workflow refers to them.
     ///
-    /// - Parameter salt: Text that makes the id differ from the id that other users get for the same contents.
+    /// - Parameter owner: The owner id of the user who uploads it. Other users get another id for the same contents,
+    ///   and the deletion of this user removes the blob.
     /// - Returns: The blob's id.
     /// - Throws: ``OrchestraError`` with `tooLarge`, `quotaExceeded` or `unavailable`.
     package func write(
-        _ contents: [UInt8], mediaType: String, name: String? = nil, salt: String = ""
+        _ contents: [UInt8], mediaType: String, name: String? = nil, owner: String? = nil
     ) async throws(OrchestraError) -> String {
         guard contents.count <= TenantBlobs.maximumSize else {
             throw OrchestraError(
@@ -29,7 +30,7 @@ package struct TenantBlobs: Sendable {
         }
         let info = BlobInfo(
             size: contents.count, mediaType: mediaType.truncated(toBytes: 200), name: name?.truncated(toBytes: 500))
-        let id = BlobID.of(contents, salt: "\(salt)\n\(info.mediaType)\n\(info.name ?? "")")
+        let id = BlobID.of(contents, salt: "\(owner ?? "")\n\(info.mediaType)\n\(info.name ?? "")")
         let store = try store()
         let known = try await describe(id)
         var stored = known.contents
@@ -40,7 +41,9 @@ package struct TenantBlobs: Sendable {
             }
         }
         // A referenced blob needs no reservation, because it is kept for the grace period after its last reference.
-        if stored == nil || known.references <= 0 { stored = try await reserve(id, info) }
+        if stored == nil || known.references <= 0 || known.isErased {
+            stored = try await reserve(id, BlobRecord.Reserve(info: info, owner: owner))
+        }
         guard let key = stored?.objectKey else { throw missing(id) }
         if try await !store.contains(key) { try await store.write(contents, to: key) }
         return id
@@ -51,7 +54,7 @@ package struct TenantBlobs: Sendable {
     /// - Throws: ``OrchestraError`` with `notFound` if the tenant has no such blob.
     package func keep(_ id: String) async throws(OrchestraError) -> BlobInfo {
         _ = try await info(of: id)
-        guard let info = try await reserve(id, nil)?.info else { throw missing(id) }
+        guard let info = try await reserve(id, BlobRecord.Reserve())?.info else { throw missing(id) }
         return info
     }
 
@@ -82,7 +85,7 @@ package struct TenantBlobs: Sendable {
     ///
     /// A client without a store returns the text unchanged, and the limits of records then apply.
     ///
-    /// - Throws: The errors of ``write(_:mediaType:name:salt:)``, and ``OrchestraError`` with `invalidArgument` if the
+    /// - Throws: The errors of ``write(_:mediaType:name:owner:)``, and ``OrchestraError`` with `invalidArgument` if the
     ///   client has no store and a reader would mistake the text for a reference.
     package func offload(_ text: String) async throws(OrchestraError) -> String {
         guard BlobReference.isNeeded(for: text) else { return text }
@@ -113,9 +116,11 @@ package struct TenantBlobs: Sendable {
         }
     }
 
-    private func reserve(_ id: String, _ info: BlobInfo?) async throws(OrchestraError) -> BlobRecord.Contents? {
+    private func reserve(_ id: String, _ command: BlobRecord.Reserve) async throws(OrchestraError) -> BlobRecord
+        .Contents?
+    {
         try await call { () throws(OrchestraError) in
-            try await record(id).send(BlobRecord.Reserve(info: info), timeout: TenantBlobs.callTimeout)
+            try await record(id).send(command, timeout: TenantBlobs.callTimeout)
         }
     }
 
