@@ -64,7 +64,8 @@ extension OrchestraClient {
     /// Returns the memories of a scope, in the client's tenant.
     ///
     /// - Parameter scope: The owner. `.user` is the identity with which the client acts.
-    /// - Returns: The memories. For a user without `workflows:manage`, the methods of shared memories throw `forbidden`.
+    /// - Returns: The memories. For a user without `workflows:manage`, the methods of shared memories throw
+    ///   `forbidden`.
     /// - Throws: `OrchestraError` with `invalidArgument` if the agent's name is too long.
     public func memories(of scope: MemoryScope) throws(OrchestraError) -> MemoryCollection {
         MemoryCollection(bank: try grain(MemoryBank.self, key: scope.key(for: caller)))

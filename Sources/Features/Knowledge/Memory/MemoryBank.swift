@@ -233,6 +233,8 @@ struct MemoryBank: ErasableGrain, Codable {
             try log.remove(slot.id, &turn)
             profile.removeAll { $0.id == slot.id }
         }
+        // The deletion of a user is complete when this command returns.
+        if case .user = source { try log.compact(&turn) }
     }
 
     private mutating func edit(_ edit: Edit, _ turn: inout Turn) async throws -> Memory {

@@ -3,8 +3,8 @@ import OrchestraGrains
 
 /// Records that a grain can replace and delete by id, although they are stored in an append-only list.
 ///
-/// The grain's state has one small slot for each record. A replaced record stays in the list until the list is
-/// compacted, which happens within a minute.
+/// The grain's state has one small slot for each record. An old record stays in the list until the list is
+/// compacted, which happens within a minute of a replacement and within a second of a deletion.
 struct RecordLog<Record: Codable & Sendable, Summary: Codable & Sendable>: Codable, Sendable {
     struct Slot: Codable, Sendable {
         var id: String
@@ -26,6 +26,8 @@ struct RecordLog<Record: Codable & Sendable, Summary: Codable & Sendable>: Codab
     /// A number that increases when compaction changes the positions.
     private var generation = 0
     private var obsoleteBytes = 0
+    /// The time for which the next compaction is scheduled.
+    private var compactionTime: Timestamp?
 
     /// The total size of the records, in bytes.
     var size: Int { slots.reduce(0) { $0 + $1.size } }
@@ -44,7 +46,7 @@ struct RecordLog<Record: Codable & Sendable, Summary: Codable & Sendable>: Codab
     mutating func put(_ record: Record, id: String, summary: Summary, turn: inout Turn) throws -> Bool {
         let bytes = try MessageCoding.encode(record)
         guard size - (slot(id)?.size ?? 0) + bytes.count <= RecordLog.maximumSize else { return false }
-        try remove(id, &turn)
+        try remove(id, compactingWithin: .minutes(1), &turn)
         let position = try turn.append(bytes, toList: RecordLog.list.name)
         slots.append(Slot(id: id, position: position, size: bytes.count, summary: summary))
         revision += 1
@@ -52,11 +54,18 @@ struct RecordLog<Record: Codable & Sendable, Summary: Codable & Sendable>: Codab
     }
 
     mutating func remove(_ id: String, _ turn: inout Turn) throws {
+        // A backup must not have a deleted record. The delay lets one compaction cover many deletions.
+        try remove(id, compactingWithin: .seconds(1), &turn)
+    }
+
+    private mutating func remove(_ id: String, compactingWithin delay: Duration, _ turn: inout Turn) throws {
         guard let index = slots.firstIndex(where: { $0.id.hasSameBytes(as: id) }) else { return }
-        if obsoleteBytes == 0 { try turn.schedule(RecordLog.reminder, at: turn.now + .seconds(60)) }
         obsoleteBytes += slots.remove(at: index).size
-        if obsoleteBytes > RecordLog.maximumSize { try turn.schedule(RecordLog.reminder, at: turn.now) }
         revision += 1
+        let time = obsoleteBytes > RecordLog.maximumSize ? turn.now : turn.now + delay
+        guard compactionTime.map({ time < $0 }) ?? true else { return }
+        compactionTime = time
+        try turn.schedule(RecordLog.reminder, at: time)
     }
 
     mutating func updateSummaries(_ update: (inout Summary) -> Void) {
@@ -74,6 +83,7 @@ struct RecordLog<Record: Codable & Sendable, Summary: Codable & Sendable>: Codab
 
     /// Rewrites the list without the records that were replaced or deleted.
     mutating func compact(_ turn: inout Turn) throws {
+        compactionTime = nil
         guard obsoleteBytes > 0 else { return }
         let kept = slots.flatMap {
             turn.readElements(ofList: RecordLog.list.name, from: $0.position, limit: 1).elements
