@@ -167,7 +167,6 @@ package struct ConversationFollower: Sendable {
             if status.isFinished, page.next == nil { return }
             next += page.elements.count
             version = page.next == nil ? current : nil
-
         }
     }
 }

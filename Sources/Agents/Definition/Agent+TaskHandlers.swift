@@ -65,8 +65,8 @@ extension Agent {
         handler.handle(SummaryTask.self, with: runner.operation(runner.summarize))
         handler.handle(PlanTask.self, with: runner.operation(runner.planPublicCall))
         handler.handle(ToolTask.self, with: runner.operation(runner.callTool))
-        // An operator's evaluation has its own budget, and must not use up that of real conversations. For everyone else,
-        // it must not be a way around that budget.
+        // An operator's evaluation has its own budget, and must not use up that of real conversations. For everyone
+        // else, it must not be a way around that budget.
         var unbudgeted = runner
         unbudgeted.budget = nil
         handler.handle(DryRun.self) { [unbudgeted] task, context in

@@ -53,8 +53,8 @@ extension OrchestraClient {
     /// - Parameters:
     ///   - id: The id of the workflow or the conversation.
     ///   - step: The name of the first step to repeat.
-    /// - Throws: `OrchestraError` with `notFound` for an unknown workflow or step, with `conflict` if the workflow cannot
-    ///   be reset to that step, or with `forbidden` for a user without `workflows:manage`.
+    /// - Throws: `OrchestraError` with `notFound` for an unknown workflow or step, with `conflict` if the workflow
+    ///   cannot be reset to that step, or with `forbidden` for a user without `workflows:manage`.
     public func previewReset(of id: String, to step: String) async throws(OrchestraError) -> ResetPreview {
         let root = try await history(of: id)
         let logged = try await grain(WorkflowGrain.self, key: id).decisions()

@@ -75,8 +75,8 @@ extension OrchestraClient {
     ///
     /// - Parameters:
     ///   - name: The name by which models call the tool.
-    ///   - reason: An explanation of at most 500 characters, which users of waiting conversations can see. The default is
-    ///     none.
+    ///   - reason: An explanation of at most 500 characters, which users of waiting conversations can see. The default
+    ///     is none.
     /// - Throws: `OrchestraError` with `forbidden` if the client acts for a user or a tenant.
     public func pauseTool(_ name: String, reason: String? = nil) async throws(OrchestraError) {
         _ = try await pausedToolsForOperator().send(PausedTools.Pause(tool: name, reason: reason))

@@ -104,8 +104,8 @@ public struct ModelError: Error, Sendable, CustomStringConvertible {
         }
     }
 
-    /// Returns the estimated usage of a request that has ended with this error, or `nil` if the model may have generated
-    /// a whole response.
+    /// Returns the estimated usage of a request that has ended with this error, or `nil` if the model may have
+    /// generated a whole response.
     ///
     /// A user can cause cancellations and filtered responses at will, so these count only what was sent and received.
     package func usage(sentBytes: Int, receivedBytes: Int) -> TokenUsage? {

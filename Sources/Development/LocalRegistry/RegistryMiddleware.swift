@@ -40,7 +40,9 @@ struct RegistryOriginCheck<Context: RequestContext>: RouterMiddleware {
         _ request: Request, context: Context, next: @concurrent (Request, Context) async throws -> Response
     ) async throws -> Response {
         let origin = request.headers[.origin]
-        switch WebAddress(request.head.authority ?? "").objection(names: isLocal ? [] : nil, origin: origin) {
+        // Containers reach the registry of their host under this name.
+        let names: Set<String>? = isLocal ? ["host.docker.internal"] : nil
+        switch WebAddress(request.head.authority ?? "").objection(names: names, origin: origin) {
         case .name:
             throw RegistryError(
                 .misdirectedRequest, "The registry does not accept this host name. Use 127.0.0.1 or localhost.")

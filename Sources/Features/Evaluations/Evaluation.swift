@@ -155,7 +155,8 @@ public struct Evaluation: Workflow, DerivedWorkflow, AdministrativeWorkflow {
     }
 }
 
-/// Publishes the number of cases that are done. Only one thread runs a workflow at a time, so the count is deterministic.
+/// Publishes the number of cases that are done. Only one thread runs a workflow at a time, so the count is
+/// deterministic.
 private final class ProgressCounter: Sendable {
     private let completed = Mutex(0)
     private let total: Int

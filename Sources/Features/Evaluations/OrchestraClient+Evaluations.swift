@@ -21,7 +21,6 @@ extension OrchestraClient {
     public func evaluate(
         _ evaluation: Evaluation, id: String? = nil, tenant: String? = nil
     ) async throws(OrchestraError) -> WorkflowHandle<Evaluation> {
-
         let cluster = try restricted(to: tenant)
         try evaluation.validate()
         return try await cluster.start(evaluation, id: id ?? "evaluation-" + Hexadecimal.random(byteCount: 6))

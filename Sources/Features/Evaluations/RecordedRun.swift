@@ -157,7 +157,6 @@ extension OrchestraClient {
     /// - Throws: `OrchestraError` with `notFound` if it does not exist, or with `forbidden` for a user without
     ///   `workflows:manage`.
     public func recordedRun(of id: String) async throws(OrchestraError) -> RecordedRun {
-
         let history = try await history(of: id)
         let snapshot = history.snapshot
         let blobs = blobs(of: history.snapshot.workflowID)

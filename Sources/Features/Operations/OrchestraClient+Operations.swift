@@ -71,7 +71,6 @@ extension OrchestraClient {
     package func start(
         _ subject: BatchOperation.Subject, tenant: String?
     ) async throws(OrchestraError) -> WorkflowHandle<BatchOperation> {
-
         let cluster = try restricted(to: tenant)
         try subject.validate()
         return try await cluster.start(

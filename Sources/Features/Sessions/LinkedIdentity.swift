@@ -136,7 +136,8 @@ extension UserSession {
 }
 
 extension OrchestraClient {
-    /// Ends the grants of a user of the client's tenant, deletes the user's own subscriptions and links, and counts them.
+    /// Ends the grants of a user of the client's tenant, deletes the user's own subscriptions and links, and counts
+    /// them.
     package func revokeUser(_ user: String) async throws(OrchestraError) -> (
         subscriptions: Int, identities: Int
     ) {

@@ -233,7 +233,6 @@ struct SessionGrain: ErasableGrain, Codable {
                     .conflict, "The idempotency key was used for a different subscription.",
                     nextStep: "Use a new key.")
             }
-
             return known
         }
         subscriptions.removeAll { $0.id == new.id }

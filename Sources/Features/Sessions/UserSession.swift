@@ -51,6 +51,7 @@ public struct UserSession: Sendable {
     private let group: String?
 
     /// Creates a reference to the session of a caller, or of one of the caller's groups.
+    ///
     /// - Parameter cluster: A client that acts as the user. The silo refuses its calls to another group's session.
     package init(group: String? = nil, cluster: OrchestraClient) throws(OrchestraError) {
         self.cluster = cluster.acrossTenants
@@ -100,7 +101,6 @@ public struct UserSession: Sendable {
         to topics: [String], url: String?, id: String, replaces: Bool
     ) async throws(OrchestraError) -> Subscription {
         try Subscription.check(topics: topics)
-
         let subscription = Subscription(
             id: id, topics: topics, webhook: url.map(Webhook.init), subscriber: subscriber,
             grant: try await Grant(issuedBy: cluster), createdAt: .now)
@@ -113,7 +113,6 @@ public struct UserSession: Sendable {
     /// - Parameter id: The subscription's name.
     /// - Throws: `OrchestraError` with `notFound` if there is no such subscription.
     public func unsubscribe(id: String) async throws(OrchestraError) {
-
         _ = try await grain.send(SessionGrain.Unsubscribe(id: id))
     }
 

@@ -73,7 +73,6 @@ package final class Gateway: Service {
         let accepted = RecentlyAccepted(capacity: limits.rememberedWorkflows)
         let siloUnavailableReason = siloUnavailableReason ?? Gateway.connectionProblem(of: calls)
         cluster = OrchestraClient(handler: calls, blobStore: configuration.blobStore)
-
         let functions = WorkflowFunction.latest(of: workflows).filter(\.isPublic)
         let pools = configuration.agents.reduce(into: configuration.pools) { $0[$1.name] = $1.pool }
         let allAgents = configuration.agents + configuration.helperAgents

@@ -11,8 +11,8 @@ extension OrchestraClient {
     /// - Parameters:
     ///   - user: A name such as `ada`, or `~acme~ada` for a user of the tenant `acme`.
     ///   - name: The tenant's name, if the caller has given it separately.
-    /// - Throws: ``OrchestraError`` with `forbidden` if the client cannot reach the tenant, or with `invalidArgument` if
-    ///   the two tenants differ.
+    /// - Throws: ``OrchestraError`` with `forbidden` if the client cannot reach the tenant, or with `invalidArgument`
+    ///   if the two tenants differ.
     package func resolve(user: String, tenant name: String? = nil) throws(OrchestraError) -> (
         cluster: OrchestraClient, user: String
     ) {

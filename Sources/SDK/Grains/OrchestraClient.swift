@@ -15,7 +15,6 @@ public struct OrchestraClient: Sendable {
     package var tenant: Tenant?
     /// The identity that the client's calls carry.
     package private(set) var caller = Caller.anonymous
-
     /// The cluster's blob store, or `nil` if all values must fit into records.
     package var blobStore: (any BlobStore)?
     /// The clock of the timeouts that span several calls.

@@ -16,7 +16,7 @@ final class TestWorld: GrainCallHandler {
         var generation: Int64 = 0
     }
 
-    private let log = MemoryLog()
+    let log = MemoryLog()
     private let codec = MemoryCodec()
     let blobStore = MemoryBlobStore()
     private let kernel: Kernel

@@ -97,7 +97,6 @@ package final class WorkflowCatalog: Sendable {
         options.handlesPoisonMessages = true
         options.publishesToAllStreams = true
         options.additionalStreams = taskStreams
-
         options.preferredExecutor = threads
         options.dependency = self
         var blobOptions = GrainOptions(essentialCommands: BlobRecord.essentialCommands.union([BlobUsage.Add.name]))

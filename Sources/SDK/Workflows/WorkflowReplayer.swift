@@ -163,7 +163,6 @@ struct WorkflowJournal {
 }
 
 extension GrainReference<WorkflowGrain> {
-
     /// Returns the workflow's journal from an index to its end.
     func journal(from first: Int, timeout: Duration) async throws(OrchestraError) -> [JournalEntry] {
         var entries: [JournalEntry] = []

@@ -20,8 +20,8 @@ package struct WebAddress: Sendable, Hashable {
         return String(authority.prefix { $0 != ":" })
     }
 
-    /// Whether the host is an IP address or `localhost`, which an attacker cannot make resolve to another address. Short
-    /// and private names do not count, because other machines of a local network can answer for them.
+    /// Whether the host is an IP address or `localhost`, which an attacker cannot make resolve to another address.
+    /// Short and private names do not count, because other machines of a local network can answer for them.
     private var isLiteral: Bool {
         if host.contains(":") || host == "localhost" || host.hasSuffix(".localhost") { return true }
         let parts = host.split(separator: ".", omittingEmptySubsequences: false)

@@ -8,7 +8,6 @@ extension UserSession {
     package func rotateSecret(
         of id: String, overlap: Duration, requestID: String?
     ) async throws(OrchestraError) -> Subscription {
-
         let rotate = SessionGrain.RotateSecret(id: id, secret: WebhookSignature.makeSecret(), overlap: overlap)
         return try await grain.send(rotate, requestID: requestID)
     }

@@ -4,8 +4,8 @@ import Synchronization
 
 /// The credential and the deadline of one request, or of one user of a gateway extension.
 ///
-/// Handlers reach the cluster only through ``cluster``. Its calls carry the user's identity, so that the silos authorize
-/// them, and they stop when the key is revoked or the deadline has passed.
+/// Handlers reach the cluster only through ``cluster``. Its calls carry the user's identity, so that the silos
+/// authorize them, and they stop when the key is revoked or the deadline has passed.
 final class RequestScope: Sendable {
     /// The scope of a request that has no credential. Its calls do not reach the cluster.
     static let unauthenticated = RequestScope(.nobody, access: .unrestricted, system: .unconnected)

@@ -8,7 +8,6 @@ import OrchestraWorkflows
 /// The endpoints that act on a workflow: signal, query, approve or reject, resume, reset and fork.
 struct ActionEndpoint: Sendable {
     let limits: GatewayLimits
-
     let admission: WorkflowAdmission
 
     /// Handles `POST /v1/workflows/{id}/signals/{name}`. The body is any JSON value.
@@ -37,7 +36,6 @@ struct ActionEndpoint: Sendable {
         guard DeliverSignal.isName(body.signal) else {
             throw Problem.invalid("The field \"signal\" is not a valid name.", "Use a name of 1 to 200 bytes.")
         }
-
         let name = body.workflow
         let input = Payload(body.input)
         let value = Payload(body.value ?? .string(""))
@@ -106,7 +104,6 @@ struct ActionEndpoint: Sendable {
         let id = try context.workflowID(isChange: true)
         let calls = context.calls
         context.audit?.note(["step": body.to])
-
         let snapshot = try await calls.send(ResetWorkflow(to: body.to), to: id, timeout: limits.callTimeout * 2)
         return try await Reply(calls.answer(for: context.principal, snapshot, timeout: limits.callTimeout))
     }
@@ -124,7 +121,6 @@ struct ActionEndpoint: Sendable {
             try admission.check(name, given)
             input = try await calls.offload(input: given, of: name, id: original)
         }
-
         let forked = try await calls.cluster.grain(WorkflowGrain.self, key: original)
             .fork(from: body.from, input, id: id, timeout: limits.callTimeout * 2)
         context.audit?.note(workflow: forked.id.key, ["original": original, "step": body.from])

@@ -15,7 +15,6 @@ struct ClusterEndpoint: Sendable {
     let agents: ResponseCache<API.PoolList>?
     let deadLetters: ResponseCache<[API.DeadLetter]>?
     let kafka: KafkaEndpoint?
-
     /// Kills a member's process. It is `nil` if no supervisor would restart the process.
     let killProcess: (@Sendable (String) -> Void)?
     let metricsPage: MetricsPage?

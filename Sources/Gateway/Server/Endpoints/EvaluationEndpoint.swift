@@ -8,7 +8,6 @@ import OrchestraWorkflows
 
 /// The endpoints that start evaluations, return their reports, and export runs as fixtures.
 struct EvaluationEndpoint: Sendable {
-
     /// The application's agents.
     let agents: [Agent]
     /// The names of the task handlers, which include the scorers.
@@ -49,7 +48,6 @@ struct EvaluationEndpoint: Sendable {
                 limit: body.last ?? Evaluation.defaultConversationCount)
         }
         context.audit?.note(["agent": evaluation.agent])
-
         return try await Reply(operation: cluster.evaluate(evaluation).id)
     }
 

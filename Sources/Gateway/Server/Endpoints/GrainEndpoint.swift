@@ -4,7 +4,6 @@ import OrchestraGrains
 
 /// The endpoints that send JSON commands and queries to the application's grains.
 struct GrainEndpoint: Sendable {
-
     /// The commands and queries of each grain type, by name.
     let methods: [GrainType: [String: GrainCallRequest.Kind]]
     let limits: GatewayLimits
@@ -34,7 +33,6 @@ struct GrainEndpoint: Sendable {
         let call = GrainCallRequest(
             requestID: key ?? GeneratedRequestID.make(for: limits.callTimeout * 2), grain: id, kind: kind,
             method: name, payload: (body.value ?? .object([])).jsonBytes[...], timeLeft: limits.callTimeout * 2)
-
         try limits.check(inputSize: call.payload.count)
         return Reply(encoded: .json(.ok, text: try await context.cluster.handler.handle(call).payload))
     }

@@ -8,7 +8,6 @@ import OrchestraWorkflows
 
 /// The endpoints that change and search the knowledge collections of the caller's tenant.
 struct KnowledgeEndpoint: Sendable {
-
     let traces: TraceSource
 
     func add(to routes: inout Routes) {

@@ -5,7 +5,6 @@ import OrchestraWorkflows
 
 /// The endpoints that list workflows, flow control queues and pending approval requests.
 struct ListEndpoint: Sendable {
-
     let limits: GatewayLimits
 
     /// Handles `GET /v1/workflows`.

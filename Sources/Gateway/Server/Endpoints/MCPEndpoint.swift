@@ -27,7 +27,6 @@ struct MCPEndpoint: Sendable {
     private static let maximumIDSize = 1_000
 
     private let tools: [MCPTool]
-
     /// Limits the number of tool calls in progress.
     private let streams: ConcurrencyLimiter
     private let limits: GatewayLimits
@@ -39,7 +38,6 @@ struct MCPEndpoint: Sendable {
         bodies: RequestBodies, version: String
     ) {
         tools = MCPTool.all(admission.agents, admission.workflows)
-
         self.streams = streams
         self.limits = admission.limits
         self.bodies = bodies

@@ -6,7 +6,6 @@ import OrchestraKnowledge
 
 /// The endpoints that list and change the memories of the caller, of an agent and of the tenant.
 struct MemoryEndpoint: Sendable {
-
     /// The names of the application's agents.
     let agents: Set<String>
 

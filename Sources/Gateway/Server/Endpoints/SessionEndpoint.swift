@@ -187,7 +187,8 @@ struct SessionEndpoint: Sendable {
 
     private func deliveries(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.DeliveryList> {
         let (after, limit) = try SessionEndpoint.range(QueryParameters(request.uri.query, known: ["after", "limit"]))
-        let (deliveries, page) =  // Each delivery costs a query, so a page has at most 100.
+        // Each delivery costs a query, so a page has at most 100.
+        let (deliveries, page) =
             try await session(context).deliveries(of: context.decoded("id"), after: after, limit: min(limit, 100))
         return try Reply(
             API.DeliveryList(

@@ -7,7 +7,6 @@ import OrchestraModels
 
 /// The endpoints that list, pause and resume the agents' tools.
 struct ToolEndpoint: Sendable {
-
     let agents: [Agent]
 
     func add(to routes: inout Routes) {

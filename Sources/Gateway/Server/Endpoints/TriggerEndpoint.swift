@@ -52,7 +52,6 @@ struct TriggerEndpoint: Sendable {
         let isChosen = key != nil || trigger.id != nil
         let earlier = !isChosen ? Earlier.none : try await earlier(event, context.caller)
         if earlier == .sameBody { return try accept(event.workflowId, isReplay: true) }
-
         try await admission.checkQuota(
             workflowID, size: event.input.utf8.count, isSchedule: event.workflow == Schedule.name, context.calls)
         event.input = try await context.calls.offload(input: input, of: trigger.workflow, id: workflowID).text

@@ -53,6 +53,7 @@ public struct GatewayUser: Sendable {
     public var scopes: Set<AccessScope> { principal.scopes }
 
     /// A client that acts as the user and is restricted to the user's tenant.
+    ///
     /// The silos apply the same access rules to it as to the HTTP API, except that it can call the application's grains
     /// without `grains:call`. Its calls are not audited or rate limited, so prefer the methods of this type.
     public var cluster: OrchestraClient {

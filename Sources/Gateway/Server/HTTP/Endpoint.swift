@@ -84,7 +84,8 @@ struct Endpoint: Sendable {
     var name: String
     /// The summary in the OpenAPI document, or `nil` to leave the endpoint out of the document.
     var summary: String?
-    /// The scopes that each admit a caller. The silos then check what that caller may do. Only a public endpoint has none.
+    /// The scopes that each admit a caller. The silos then check what that caller may do. Only a public endpoint has
+    /// none.
     let scopes: [AccessScope]
     var lifetime: Lifetime
     var parameters: [Parameter] = []

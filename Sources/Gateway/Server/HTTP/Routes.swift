@@ -23,7 +23,6 @@ package struct Routes {
         fileprivate(set) var scope = RequestScope.unauthenticated
         /// The request's audit line, or `nil` if the request is not audited.
         fileprivate(set) var audit: AuditLog.Entry?
-
         let channel: any Channel
 
         init(source: ApplicationRequestContextSource) {
@@ -186,7 +185,6 @@ package struct Routes {
             }
             // If the gateway crashes before it responds, this line remains.
             context.audit?.write(status: "received")
-
             do {
                 let response = try await handler(request, context)
                 context.audit?.write(status: "\(response.status.code)")

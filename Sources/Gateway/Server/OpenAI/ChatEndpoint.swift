@@ -18,7 +18,6 @@ import Synchronization
 struct ChatEndpoint: Sendable {
     /// The agents that hold conversations.
     let agents: [Agent]
-
     /// Limits the number of completions in progress.
     let streams: ConcurrencyLimiter
     let admission: WorkflowAdmission

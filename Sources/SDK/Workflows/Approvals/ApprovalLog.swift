@@ -4,8 +4,8 @@ import OrchestraRecords
 
 /// An entry in the log of the approval requests of a workflow and all its descendants.
 ///
-/// A workflow passes each entry on to its parent. Unlike the journal, the log outlasts continue-as-new and resets, and it
-/// is removed only with the workflow.
+/// A workflow passes each entry on to its parent. Unlike the journal, the log outlasts continue-as-new and resets, and
+/// it is removed only with the workflow.
 package enum ApprovalLogEntry: Codable, Sendable {
     /// The request was made or escalated. Only the workflow that made it has its contents.
     case opened(id: StepID)

@@ -23,6 +23,7 @@ struct WorkflowAccess: Sendable {
     }
 
     /// Creates the access rules of a new workflow.
+    ///
     /// - Parameters:
     ///   - requesters: Further users who must not approve the workflow's requests.
     ///   - copiedUsers: The users whose data the workflow starts with.

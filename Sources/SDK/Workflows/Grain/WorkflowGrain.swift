@@ -8,6 +8,7 @@ package import OrchestraRecords
 /// step. The grain enforces the deadline of every step, so a workflow ends even if no worker is running. Until that
 /// deadline, a task whose model is unavailable is retried. The delays between attempts are reminders, so they occupy no
 /// worker. Finished workflows are deleted after the retention period.
+///
 /// Applications usually access this grain through ``WorkflowHandle``. `WorkflowPolicy.swift` has the rules for users.
 public struct WorkflowGrain: Grain {
     /// The grain type, `workflow`.
@@ -87,7 +88,6 @@ public struct WorkflowGrain: Grain {
             return NoReply()
         }
         Command(AddDependents.self) { grain, command, turn in
-
             try grain.workflow.erasure.add(command.dependents, isVacant: grain.workflow.isVacant, turn: &turn)
             return NoReply()
         }

@@ -87,13 +87,11 @@ extension WorkflowGrain {
 
     mutating func handleStart(_ start: StartWorkflow, _ turn: inout Turn) async throws -> String {
         let caller = turn.identity
-
         let event = WorkflowStartEvent(
             workflowId: turn.key, workflow: start.workflow, input: start.input.text, inputDigest: start.digest,
             acceptedAt: turn.now, gateway: "", traceParent: turn.traceParent, inputIsJSON: start.input.isJSON,
             startAt: start.startAt, priority: start.priority ?? 0, fairnessKey: start.fairnessKey ?? "")
         if !workflow.isVacant, let signal = start.signal {
-
             let existing = summary(turn.key)
             guard workflow.name == start.workflow, existing.acceptsRepeatedStart(from: caller) else {
                 throw WorkflowGrain.idInUse(turn.key)
@@ -116,7 +114,6 @@ extension WorkflowGrain {
             try known.checkNotCancelledSchedule()
             return turn.key
         }
-
         if start.isChecked != true {
             let workflows = turn.workflows
             let function = try workflows.latest(named: start.workflow)
@@ -290,7 +287,6 @@ extension WorkflowGrain {
                 nextStep: "Fork it, or start a new workflow.")
         }
         let caller = turn.identity
-
         let first = execution.firstEntry
         let entries = try await turn.journalEntries(from: Int(first))
         let inherited = try InheritedResults(before: step, in: entries, startingAt: first)
@@ -380,7 +376,6 @@ extension WorkflowGrain {
 
     /// Handles the deletion of a parent, or of the grain that started this internal workflow.
     mutating func erase(_ erasure: EraseData, _ turn: inout Turn) throws {
-
         switch erasure.source {
         // Another workflow may have had the child's id, and a child that was reset no longer belongs to its parent.
         case .workflow(let source):

@@ -2,8 +2,8 @@ package import OrchestraCore
 
 /// The id that a user has chosen for a new workflow.
 ///
-/// It cannot be the id of another workflow's child, and it leaves room for the ids of its own children. The rules depend
-/// only on the text, so they also hold while the silos are unreachable.
+/// It cannot be the id of another workflow's child, and it leaves room for the ids of its own children. The rules
+/// depend only on the text, so they also hold while the silos are unreachable.
 package struct ChosenWorkflowID: Sendable {
     /// The maximum length in bytes, including the tenant's prefix.
     package static let maximumLength = GrainID.maximumKeyLength - 12
