@@ -456,8 +456,8 @@ let package = Package(
             "Node",
             [
                 "Orchestra", "OrchestraCLI", "OrchestraCore", "OrchestraGateway", "OrchestraHTTPClient",
-                "OrchestraNode", "OrchestraRecords", "OrchestraSilo", "OrchestraTestSupport", "OrchestraTransport",
-                argumentParser, coreMetrics, lifecycle, logging,
+                "OrchestraNode", "OrchestraRecords", "OrchestraSilo", "OrchestraTestSupport", "OrchestraTesting",
+                "OrchestraTransport", argumentParser, coreMetrics, lifecycle, logging,
             ], path: "Hosting/Node"),
         tests(
             "LocalBroker",

@@ -131,3 +131,30 @@ struct EchoCommand: AsyncParsableCommand {
             .run()
     }
 }
+
+/// An extension with the two mistakes that the generated access tests must find. `extension.faulty.enabled` enables it.
+struct FaultyExtension: GatewayExtension {
+    static let name = "faulty"
+
+    private struct Note: Codable {
+        var text: String
+    }
+
+    let gateway: GatewayContext
+
+    var routes: [GatewayRoute] {
+        guard gateway.settings["enabled"] != nil else { return [] }
+        return [
+            // The gateway's own client bypasses the silo's gate.
+            .get("/faulty/outputs/{id}", summary: "Returns any output.", scope: .runWorkflows) { request in
+                let key = try "~\(request.user.caller.tenant ?? "")~\(request.parameter("id"))"
+                return try await gateway.cluster.workflow(AskApproval.self, id: key).status()
+            },
+            // No deletion reaches the grain.
+            .post("/faulty/notes", summary: "Keeps a copy.", scope: .runWorkflows) { (note: Note, request) in
+                let copy = try request.user.cluster.grain(Blob.self, key: "copy-of-\(request.user.caller.user ?? "")")
+                return try await copy.send(Blob.Put(content: note.text))
+            },
+        ]
+    }
+}

@@ -35,7 +35,7 @@ struct ChaosApplication: OrchestraApplication {
             agents: Article.agents + [Clerk.agent, Clerk.librarian, Archive.agent, Clerk.courier] + Clerk.misers
                 + Clerk.conversationalAgents,
             activities: [Archive.repeatText, Archive.echoText] + Workers.activities, topics: Workers.topics
-        ).addingGatewayExtensions([SampleExtension.self])
+        ).addingGatewayExtensions([SampleExtension.self, FaultyExtension.self])
         guard let url = ProcessInfo.processInfo.environment["POSTGRES_URL"] else { return application }
         return application.usingVectorStore(PostgresVectorStore(url: url))
     }

@@ -135,6 +135,8 @@ class TestGeneratedClient(ChannelCase):
         assert api("status", asking).steps[0].approval_request.id == pending.id
         assert self.approver("decide", pending.id, body={"decision": "approve"}).decided_by == "bob"
         assert self.finish(asking).result.output == "A refund."
+        assert [each.decided_by for each in api("decisions", asking).decisions] == ["bob"]
+        assert api("previewReset", asking, "approve").decisions[0].id == pending.id
         api("reset", asking, body={"to": "approve"})
         assert api("status", asking).past_decisions[0].decision == "approve"
         api("cancel", api("fork", asking, body={"from": "approve"}).workflow_id)

@@ -52,7 +52,7 @@ def chat(user, text):
 
 
 @pytest.mark.slow
-@pytest.mark.cluster(settings={"quota.tenant.bytes": "small=250000", "quota.tenant.schedules": "small=1"})
+@pytest.mark.cluster(settings={"quota.tenant.bytes": "small=250000,tiny=250000", "quota.tenant.schedules": "small=1"})
 class TestSecurity(ClusterCase):
     def user(self, name, scopes=RUN, tenant="acme"):
         return key_user(self.cluster, name, scopes, *(["--tenant", tenant] if tenant else []))
@@ -169,6 +169,16 @@ class TestSecurity(ClusterCase):
         statuses = [eve.try_start("summarize", INLINE_TEXT, id=f"w{number}", **later)[0] for number in range(4)]
         assert statuses == [202, 202, 429, 429]
         assert self.user("neighbor").try_start("summarize", INLINE_TEXT, **later)[0] == 202
+
+    def test_batches_count_toward_the_quota(self):
+        eve = self.user("batcher", f"{RUN},workflows:manage", tenant="tiny")
+
+        def start_batch():
+            batch = {"action": "signal", "filter": {}, "signal": "go", "value": os.urandom(30_000).hex()}
+            return eve.send("POST", "/v1/batches", batch)[0]
+
+        assert 429 in (start_batch() for _ in range(20))
+        assert eve.send("POST", "/v1/batches", {"action": "delete", "filter": {}})[0] == 202
 
     def test_a_schedule_pauses_when_its_key_is_revoked(self):
         ada = self.user("scheduler", tenant="timed")

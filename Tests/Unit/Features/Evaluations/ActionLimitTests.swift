@@ -19,12 +19,12 @@ import Testing
 
     @Test func callsBeyondTheBudgetNeedApprovalUntilItRefills() async throws {
         let cluster = try await Shop.cluster()
-        // A failed call, a repeated effect and a negative amount do not change what is left.
-        for input in ["limited unknown 9000", "limited 1 6000", "limited 1 6000", "limited 0 -5000", "limited 2 4000"] {
+        // A failed call and a repeated effect do not change what is left. A negative amount counts by its magnitude.
+        for input in ["limited unknown 9000", "limited 1 6000", "limited 1 6000", "limited 0 -1000", "limited 2 3000"] {
             #expect(try await begin(input, cluster).status().status == .completed)
         }
         let beyond = try await begin("limited 3 1", cluster)
-        #expect(try await cluster.client.payments == [6000, -5000, 4000])
+        #expect(try await cluster.client.payments == [6000, -1000, 3000])
         #expect(try await approve(cluster) == "finance")
         #expect(try await beyond.result() == "paid 1")
         #expect(try await cluster.client(as: Caller(tenant: "acme", user: "ada")).ask("limited 4 9000") == "paid 9000")

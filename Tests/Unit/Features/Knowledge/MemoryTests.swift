@@ -99,7 +99,8 @@ import Testing
         let recalled = try await ask(users[1], #"recall {"query": "fact"}"#, of: "own")
         #expect(recalled.contains("of own") && !recalled.contains("of shared"))
         #expect(try await ask(users[2], #"recall {"query": "fact"}"#, of: "shared") == "The memory is empty.")
-        #expect(#expect(throws: OrchestraError.self) { try users[1].memories(of: .tenant) }?.code == .forbidden)
+        let error = await #expect(throws: OrchestraError.self) { try await users[1].memories(of: .tenant).list() }
+        #expect(error?.code == .forbidden)
     }
 
     @Test func recallFollowsEditsAndChangesOfTheModel() async throws {

@@ -117,13 +117,24 @@ func failure(of body: () async throws -> Any) async -> OrchestraError.Code? {
 
     @Test func aWorkflowIsDeletedWithItsChildrenOnly() async throws {
         _ = try await ada.start(Tree(depth: 2), id: "tree")
-        _ = try await ada.start(Tree(depth: 0), id: "tree.7")
+        // Only application code can choose an id of this form.
+        #expect(await failure { try await ada.start(Tree(depth: 0), id: "tree.7") } == .conflict)
+        _ = try await ada.asApplication.start(Tree(depth: 0), id: "tree.7")
         try await cluster.advance(by: .seconds(1))
         #expect(try await ids.count == 4)
         #expect(await failure { try await ada.workflow(Tree.self, id: "tree").delete() } == .forbidden)
         try await delete("tree")
         #expect(try await ids == ["~acme~tree.7"])
         #expect(await failure { try await boss.workflow(Tree.self, id: "tree").delete() } == .notFound)
+    }
+
+    @Test func revokingAUserEndsTheirLinkCodes() async throws {
+        let (code, _) = try await UserSession(cluster: ada).makeLinkCode(scopes: [])
+        _ = try await boss.revokeUser("ada")
+        let error = await #expect(throws: OrchestraError.self) {
+            try await cluster.client.link("discord:1", code: code, requestID: "first")
+        }
+        #expect(error?.code == .notFound)
     }
 
     @Test func deletingAChildFailsItsParentsStep() async throws {

@@ -196,7 +196,8 @@ extension TestCluster {
     private func clusterWithOccupiedChildIDs() async throws -> TestCluster {
         let persistent = Agent("persistent", workflow: Persistent.self) { _ in Persistent() }
         let cluster = try await TestCluster(Application(agents: [persistent, a]), model: echo)
-        let ada = try cluster.client(as: Caller(user: "ada"))
+        // Only application code can choose such ids.
+        let ada = try cluster.client(as: Caller(user: "ada")).asApplication
         for number in 0..<12 {
             _ = try await ada.conversation("ticket.\(number)", with: "a").send("PRIVATE")
         }
@@ -205,7 +206,7 @@ extension TestCluster {
 
     /// Returns the client of a user who may not read the workflows of other users.
     private func stranger(in cluster: TestCluster) -> OrchestraClient {
-        cluster.client.acting(as: Caller(user: "mallory").changing { $0.isDirect = true }, in: nil)
+        cluster.client.acting(as: Caller(user: "mallory").changing { $0.permissions = [.run] }.asUser, in: nil)
     }
 
     @Test(arguments: [false, true])

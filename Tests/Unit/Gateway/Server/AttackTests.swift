@@ -243,6 +243,9 @@ import Testing
         Attack("DNS rebinding with a port", headers: bearer(all.text) + ["Host: evil.example.com:8080"], status: 421),
         Attack(
             "a localhost prefix", headers: bearer(all.text) + ["Host: localhost.example.com"], status: 421),
+        Attack("a name without a dot", headers: bearer(all.text) + ["Host: printer"], status: 421),
+        Attack("a private name", headers: bearer(all.text) + ["Host: evil.internal"], status: 421),
+        Attack("a service's name", headers: bearer(all.text) + ["Host: evil.default.svc"], status: 421),
         Attack("another origin", headers: bearer(all.text) + ["Origin: https://evil.example.com"], status: 403),
         Attack("a null origin", headers: bearer(all.text) + ["Origin: null"], status: 403),
         Attack("an origin on another port", headers: bearer(all.text) + ["Origin: http://localhost:1"], status: 403),

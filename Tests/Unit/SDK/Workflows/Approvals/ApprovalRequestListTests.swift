@@ -27,7 +27,7 @@ import Testing
             let key = "letter-\(call)"
             let question = """
                 [{"id":"\(key)/0","workflowID":"\(key)","step":"send","title":"Send it?","details":"","approvers":"clerks",\
-                "since":0,"deadline":0,"pastDecisions":[],"kind":{"approval":{}}}]
+                "since":0,"deadline":0,"pastDecisions":[],"contributors":[],"kind":{"approval":{}}}]
                 """
             let place = GrainSearch.Place(at: Timestamp(millisecondsSinceEpoch: Int64(call)), key: key)
             let grains = (0..<wanted.limit).map { number in

@@ -1,0 +1,109 @@
+"""Sends hostile ids and oversized or deeply nested values to every operation of the OpenAPI document."""
+
+import json
+
+import psutil
+import pytest
+import route_table
+from channels import ChannelCase, key_user, quote
+from route_table import RECEIVER, TEXT
+
+# These limits apply to the sum of all nodes. They leave room for a debug build on a slow machine.
+MAXIMUM_CPU_SECONDS = 3
+MAXIMUM_MEMORY_GROWTH = 400 << 20
+
+# A value of type bytes is sent as it is.
+HOSTILE_IDS = [
+    "a" * 513, "é" * 1_500, "../../etc/passwd", "a/0", "a.0", "a#1@b", "~other~a", "~", "~~", "a\u0600", "a\0b", " ",
+    "-1", "9" * 30, b"%ff", b"%", b"%2e%2e",
+]  # fmt: skip
+HOSTILE_VALUES = {
+    "a long text": json.dumps("a" * 300_000),
+    "a long array": json.dumps([0] * 60_000),
+    "a wide object": json.dumps({f"{number}": 0 for number in range(20_000)}),
+    "a deep array": "[" * 50_000 + "]" * 50_000,
+    "a deep and wide array": "[" * 60 + ",".join(["[]"] * 60_000) + "]" * 60,
+    "a deep and wide object": '{"a":' * 60 + json.dumps([{}] * 40_000) + "}" * 60,
+    "a huge number": "9" * 100_000,
+}
+VALUE = "$VALUE"
+# These requests have a value that only the input of a workflow contains.
+NESTED_INPUTS = [
+    {"workflow": "schedule", "input": {"workflow": "Tagged", "cron": "0 0 1 1 *", "input": VALUE}},
+    {"workflow": "conversation", "input": {"agent": "clerk", "history": VALUE}},
+    {"workflow": "tool", "input": {"agent": "clerk", "tool": "count", "arguments": VALUE}},
+]
+
+
+def bodies_with_one_hostile_field(operation):
+    """Yields the operation's example with the placeholder `VALUE` in place of the body, and then of each field."""
+    yield VALUE
+    example = operation.example.body
+    if isinstance(example, dict):
+        for name in operation.fields or example:
+            yield example | {name: VALUE}
+    if operation.id == "trigger":
+        yield from NESTED_INPUTS
+
+
+@pytest.mark.slow
+@pytest.mark.cluster(shared=False)
+class TestHostileInput(ChannelCase):
+    @pytest.fixture(autouse=True)
+    def watch_nodes(self, attach_tenant):
+        self.key = key_user(self.cluster, "mallory", "all").key
+        self.operations = route_table.operations(self.cluster.gateway)
+        self.pids = self.cluster.pids()
+        self.nodes = [psutil.Process(pid) for pid in self.pids.values()]
+        self.initial_memory = self.memory()
+        self.problems = []
+
+    def memory(self):
+        return sum(node.memory_info().rss for node in self.nodes)
+
+    def cpu_seconds(self):
+        return sum(sum(node.cpu_times()[:2]) for node in self.nodes)
+
+    def attack(self, what, operation, url, body):
+        data = route_table.encode(body, {TEXT: "text", RECEIVER: "https://example.com"})
+        before = self.cpu_seconds()
+        response = route_table.send(self.cluster.gateway, self.key, operation.method, url, data)
+        used = self.cpu_seconds() - before
+        if response.status >= 500 or used > MAXIMUM_CPU_SECONDS:
+            self.problems.append(f"{operation}, {what}: {response.status} after {used:.1f} s. {response.body[:200]}")
+        if response.status >= 400 and len(response.body) > 64 << 10:
+            self.problems.append(f"{operation}, {what}: The refusal has {len(response.body)} bytes.")
+
+    def test_every_operation_refuses_or_handles_hostile_input_cheaply(self):
+        for operation in self.operations:
+            self.send_hostile_ids(operation)
+            if operation.takes_body:
+                self.send_hostile_values(operation)
+
+        assert self.problems == []
+        assert self.memory() - self.initial_memory < MAXIMUM_MEMORY_GROWTH
+        assert self.cluster.pids() == self.pids, "A node has crashed."
+        bystander = self.user("ada")
+        assert bystander.finish(bystander.start("Tagged", {"attributes": {}}))["status"] == "completed"
+
+    def valid_path(self, operation):
+        return list(operation.example.path) or ["a"] * len(operation.parameters)
+
+    def send_hostile_ids(self, operation):
+        valid = self.valid_path(operation)
+        for id in HOSTILE_IDS:
+            for index, name in enumerate(operation.parameters):
+                url = operation.url([*valid[:index], id, *valid[index + 1 :]])
+                self.attack(f"{name}={id[:20]!r}", operation, url, operation.example.body)
+            for name in operation.query:
+                url = f"{operation.url(valid)}?{name}={id.decode() if isinstance(id, bytes) else quote(id)}"
+                self.attack(f"{name}={id[:20]!r}", operation, url, operation.example.body)
+
+    def send_hostile_values(self, operation):
+        url = operation.url(self.valid_path(operation))
+        for body in bodies_with_one_hostile_field(operation):
+            for description, value in HOSTILE_VALUES.items():
+                text = json.dumps(body)
+                self.attack(
+                    f"{description} in {text[:150]}", operation, url, text.replace(f'"{VALUE}"', value).encode()
+                )

@@ -1,0 +1,222 @@
+"""Tests the rules that follow from who has asked for work: requesters, revocation, deletion, ids and spending."""
+
+import json
+import re
+import threading
+
+import pytest
+import scripted_model
+from backups import backup_contents
+from channels import DECIDE, READ, RUN, ChannelCase, key_user, quote
+from running import eventually
+
+MANAGE = f"{READ},workflows:manage"
+AGENT_FILES = {
+    "scribe": "instructions: You write.",
+    "office": "team: sequential\nmembers: [scribe, clerk]",
+    "front": "instructions: You delegate.\ntools:\n  - agent: clerk",
+    "metered": "instructions: You cost money.\nbudget: {limit: 0.05, period: 30d}",
+    "capped": "instructions: You cost money.\nbudget: {limit: 0.000001, perTenant: true}",
+}
+SETTINGS = {"agent.prices": "script=1/1", "agent.tenant.budget.limit": "1000,frugal=0"}
+
+
+class Model(scripted_model.Model):
+    """Holds back its answer to `hold NAME`, and obeys a command that is anywhere in a team's prompt."""
+
+    gates = {}
+
+    def script(self, messages):
+        if re.fullmatch(r"hold \S+", text := messages[-1]["content"]):
+            Model.gates.setdefault(text, threading.Event()).wait(60)
+        commands = re.findall(r"raise \w+ \d+", str(messages))
+        if "You are a clerk" in messages[0]["content"] and commands and messages[-1]["role"] != "tool":
+            return super().script([{"role": "user", "content": commands[-1]}])
+        return super().script(messages)
+
+
+def gate(name):
+    """Waits until the model has received `hold NAME`, and returns the event that lets it answer."""
+    return eventually("the model has the request", lambda: Model.gates.get(f"hold {name}"))
+
+
+def say(user, conversation, agent, text, **more):
+    """Sends a message, and returns the text of the event stream."""
+    return user.call("POST", f"/v1/conversations/{conversation}", {"agent": agent, "text": text, **more})
+
+
+def decide(user, id):
+    """Approves a request, and returns the status of the response."""
+    return user.send("POST", f"/v1/approvals/{quote(id)}", {"decision": "approve"})[0]
+
+
+def pending(user):
+    return eventually("an approval is requested", lambda: user.get("/v1/approvals"))[0]
+
+
+@pytest.mark.cluster(model=Model, agent_files=AGENT_FILES, settings=SETTINGS)
+class TestProvenance(ChannelCase):
+    @pytest.fixture(autouse=True)
+    def create_users(self, attach_tenant):
+        self.ada = self.user("ada")
+        self.lead = self.user("lead", DECIDE, ["lead"])
+        self.boss = self.user("boss", f"{MANAGE},workflows:decide", ["lead"])
+
+    def ask(self, agent, text, **more):
+        return self.ada.start("conversation", {"agent": agent, "input": text}, **more)
+
+    # Access
+
+    def test_a_batch_obeys_the_rules_of_a_single_reset(self):
+        private = json.dumps({"agent": "researcher", "input": "tea"})
+        start = json.dumps({"workflow": "conversation", "input": {"text": private, "isJSON": True}})
+        self.cluster.command("call", f"workflow/~{self.tenant}~private", "Start", start, "--command")
+        self.boss.finish("private")
+        assert self.boss.send("POST", "/v1/workflows/private/reset", {"to": "model 1"})[0] == 403
+        batch = self.boss.call("POST", "/v1/batches", {"action": "reset", "step": "model 1", "filter": {}})
+        assert self.boss.finish(batch["workflowId"])["result"]["output"]["applied"] == 0
+
+    def test_a_batch_filter_is_bounded(self):
+        assert self.boss.send("POST", "/v1/batches", {"action": "cancel", "filter": {"workflow": "a" * 201}})[0] == 400
+
+    # Requesters and decisions
+
+    def test_a_user_who_steers_a_team_cannot_approve_the_result(self):
+        id = self.ask("office", "hold steered")
+        release = gate("steered")
+        self.boss.call("POST", f"/v1/workflows/{id}/signals/steer", "raise steered 500")
+        release.set()
+        request = pending(self.lead)
+        assert decide(self.boss, request["id"]) == 403
+        assert (request["requester"], request["contributors"]) == ("ada", ["boss"])
+        assert decide(self.lead, request["id"]) == 200
+
+    def test_a_listener_learns_of_an_approval_below_an_agent_tool(self):
+        socket = self.connect(self.ada)
+        stream = socket.follow("Conversation", conversationId="chat", agent="front")
+        socket.call("send", conversationId="chat", agent="front", text='use ask_clerk {"input": "raise below 500"}')
+        announced = socket.events(stream, lambda event: event["event"] == "approval")[-1]["data"]
+        assert announced["id"] == pending(self.lead)["id"]
+
+    def test_decisions_outlast_the_turn_of_a_conversation(self):
+        socket = self.connect(self.ada)
+        socket.call("send", conversationId="chat", agent="front", text='use ask_clerk {"input": "raise kept 500"}')
+        assert decide(self.lead, pending(self.lead)["id"]) == 200
+        say(self.ada, "chat", "front", "hello")
+        [decision] = self.ada.get("/v1/conversations/chat")["approvals"]
+        assert (decision["decision"], decision["decidedBy"]) == ("approve", "lead")
+        assert self.ada.get("/v1/workflows/chat/decisions") == {"decisions": [decision], "next": None}
+
+    def test_a_reset_shows_the_decisions_and_effects_of_descendants(self):
+        id = self.ask("front", 'use ask_clerk {"input": "raise repeated 500"}')
+        assert decide(self.lead, pending(self.lead)["id"]) == 200
+        self.ada.finish(id)
+        path = f"/v1/workflows/{id}/steps/{quote('model 1')}/reset-preview"
+        self.boss.call("POST", f"/v1/workflows/{id}/reset", {"to": "model 1"})
+        assert [past["decidedBy"] for past in pending(self.lead)["pastDecisions"]] == ["lead"]
+        assert decide(self.lead, pending(self.lead)["id"]) == 200
+        self.ada.finish(id)
+
+        assert self.ada.send("GET", path)[0] == 403
+        preview = self.boss.get(path)
+        assert [past["decidedBy"] for past in preview["decisions"]] == ["lead", "lead"]
+        assert [(effect["kind"], effect["target"]) for effect in preview["effects"]] == [("tool", "raise")]
+        printed = self.cluster.command("workflow", "reset", id, "--to", "model 1", "--dry-run")
+        assert "approved by lead" in printed
+        assert "tool raise" in printed
+
+    # Revocation
+
+    def test_a_key_that_is_revoked_before_its_body_arrives_decides_nothing(self):
+        self.ada.approval_of(self.ada.start("ask-approval", {"details": "A refund."}, id="late"))
+        approver = self.key_user("late", DECIDE)
+        body = b'{"decision": "approve"}'
+        connection = self.connect_tcp()
+        head = f"POST /v1/approvals/late%2F0 HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {approver.key}\r\n"
+        connection.sendall(f"{head}Content-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n".encode())
+        eventually("the request is authenticated", lambda: "decide by late" in self.cluster.log("gateway-1"))
+        approver.revoke()
+        eventually("the key is revoked", lambda: approver.send("GET", "/v1/me")[0] == 401)
+        connection.sendall(body)
+        assert connection.recv(4_096).split()[1] == b"401"
+        assert self.ada.get("/v1/workflows/late")["status"] == "running"
+
+    def test_revoking_a_user_ends_their_webhooks_for_a_group(self):
+        theirs, others = self.receiver.hook(), self.receiver.hook()
+        subscription = self.lead.group("lead").subscribe("approval.requested", url=theirs.url)
+        self.boss.group("lead").subscribe("approval.requested", url=others.url)
+        self.boss.call("POST", "/v1/users/lead/revoke")
+        self.ada.start("ask-approval", {"details": "A refund."})
+        others.receive(1)
+        self.boss.group("lead").delivery(subscription, lambda delivery: delivery["status"] == "failed")
+        assert theirs.attempts == []
+
+    # Deletion
+
+    def test_a_replayed_webhook_stops_when_its_workflow_is_deleted(self):
+        self.lead.subscribe("approval.requested")
+        id = self.ada.start("ask-approval", {"details": "Zq7Xv9Kw3"})
+        self.lead.receive(1)
+        hook = self.receiver.hook(lambda _: 503)
+        subscription = self.lead.subscribe("approval.requested", url=hook.url)
+        self.lead.call("POST", f"subscriptions/{subscription['id']}/deliveries/1/replay")
+        hook.receive(1)
+        assert "Zq7Xv9Kw3" in backup_contents(self.cluster)
+        self.boss.call("DELETE", f"/v1/workflows/{id}")
+        eventually("the delivery is deleted", lambda: "Zq7Xv9Kw3" not in backup_contents(self.cluster), 15)
+
+    def test_a_new_conversation_can_reuse_the_message_ids_of_a_deleted_one(self):
+        for _ in range(2):
+            assert "event: answer" in say(self.ada, "chat", "scribe", "hello", message="1")
+            self.boss.call("DELETE", "/v1/conversations/chat")
+
+    def test_a_response_with_store_false_is_not_kept(self):
+        response = self.ada.call("POST", "/v1/responses", {"model": "scribe", "input": "hello", "store": False})
+        assert response["status"] == "completed"
+        assert self.boss.get("/v1/workflows")["workflows"] == []
+
+    def test_an_operator_deletes_a_user_by_their_full_name(self):
+        id = self.ada.start("Tagged", {"attributes": {}})
+        self.ada.finish(id)
+        operator = key_user(self.cluster, "operator", "all")
+        operator.finish(operator.call("DELETE", f"/v1/users/~{self.tenant}~ada")["workflowId"])
+        assert self.ada.send("GET", f"/v1/workflows/{id}")[0] == 404
+
+    # Ids and text
+
+    def test_a_user_cannot_choose_the_id_of_a_child(self):
+        assert self.ada.try_start("Tagged", {"attributes": {}}, id="ticket.4")[0] == 409
+        assert self.ada.send("POST", "/v1/conversations/ticket.4", {"agent": "scribe", "text": "hello"})[0] == 409
+
+    @pytest.mark.parametrize("id", ["a" * 485, "sign\u0600", "a/1", "a#1@b"], ids=["long", "joining", "slash", "marks"])
+    def test_every_workflow_id_gives_an_approval_that_can_be_decided(self, id):
+        self.ada.start("ask-approval", {"details": "A refund."}, id=id)
+        assert decide(self.lead, pending(self.lead)["id"]) == 200
+
+    def test_the_id_of_an_approval_needs_no_escaping(self):
+        self.ada.start("ask-approval", {"details": "A refund."}, id="plain")
+        assert self.lead.send("POST", f"/v1/approvals/{pending(self.lead)['id']}", {"decision": "approve"})[0] == 200
+
+    def test_half_a_surrogate_pair_does_not_break_a_chat(self):
+        body = {"model": "scribe", "messages": [{"role": "user", "content": "cut \ud83d"}]}
+        answer = self.ada.call("POST", "/v1/chat/completions", body)
+        assert "cut \ufffd" in answer["choices"][0]["message"]["content"]
+
+    # Spending
+
+    def test_cancelled_messages_do_not_empty_a_shared_budget(self):
+        for number in range(12):
+            id = self.ask("metered", f"hold cancelled-{number}")
+            self.cleanup.callback(gate(f"cancelled-{number}").set)
+            self.ada.call("POST", f"/v1/workflows/{id}/cancel")
+        assert "event: answer" in say(self.user("bob", tenant="bystander"), "chat", "metered", "hello")
+
+    @pytest.mark.parametrize("choice", [{"agent": "capped"}, {"agent": "scribe", "model": "costliest"}], ids=str)
+    def test_an_evaluation_obeys_the_budgets_and_the_configured_models(self, choice):
+        cases = [{"agent": choice["agent"], "input": f"free ride of {self.tenant}"}]
+        self.boss.finish(self.boss.call("POST", "/v1/evaluations", choice | {"cases": cases})["workflowId"])
+        assert cases[0]["input"] not in str(Model.requests)
+
+    def test_a_tenants_budget_covers_agents_that_have_none(self):
+        assert "budget" in say(self.user("ada", RUN, tenant="frugal"), "chat", "scribe", "hello")
+        assert "event: answer" in say(self.ada, "chat", "scribe", "hello")
