@@ -235,14 +235,14 @@ extension OrchestraClient {
     ///   - conversation: A conversation that has an input.
     ///   - id: The workflow's id. A second call with the same id and input receives the same answer.
     ///   - time: The maximum time to wait.
-    ///   - isKept: Whether the conversation remains after `time`. Otherwise it is deleted then at the latest.
+    ///   - lifetime: The time after which the conversation is deleted, or `nil` to keep it.
     ///   - includesReasoning: Whether events include the model's reasoning.
     ///   - isLive: Whether events are reported as they happen. Otherwise they are reported after the answer.
     ///   - onEvent: A closure that receives the events in order.
     /// - Returns: The token usage of the answer.
     /// - Throws: ``OrchestraError``, or any error from `onEvent`.
     package func answer(
-        _ conversation: Conversation, id: String, timeout time: Duration, isKept: Bool = true,
+        _ conversation: Conversation, id: String, timeout time: Duration, lifetime: Duration? = nil,
         includesReasoning: Bool = false,
         isLive: Bool = true,
         onEvent: @escaping @Sendable (ConversationEvent) async throws -> Void
@@ -251,7 +251,7 @@ extension OrchestraClient {
             self, id, until: .now + time, includesReasoning: includesReasoning, onEvent: onEvent)
         if isLive { try await listener.subscribe() }
         let workflow = try await start(
-            conversation, id: id, at: nil, lifetime: isKept ? nil : time, timeout: .seconds(10))
+            conversation, id: id, at: nil, lifetime: lifetime, timeout: .seconds(10))
         // Skip the history and the input, because the caller already has them.
         let first = conversation.sanitizedHistory.count + 1
         let answer =

@@ -219,10 +219,9 @@ package struct DryRun: ConversationTask {
 
 extension AgentRunner {
     func dryRun(_ task: DryRun, _ context: AgentContext) async throws -> DryRun.Result {
-        var context = context
-        if task.model != nil {
-            context.kernel = context.kernel.restrictingModels(adding: [settings.model].compactMap(\.self) + fallbacks)
-        }
+        // Only the caller's choice is limited. The application's middleware can still use any model.
+        let own = [settings.model].compactMap(\.self) + fallbacks
+        try context.kernel.restrictingModels(adding: own).checkAllowed(task.model)
         var result = try await task.run(by: self, context)
         result.budget = budget ?? result.budget
         return result

@@ -45,7 +45,7 @@ public struct ResetPreview: Sendable, Hashable {
 }
 
 extension OrchestraClient {
-    /// Returns the earlier decisions of a workflow, and the side effects that a reset or a fork could repeat.
+    /// Returns the earlier decisions of a workflow, and the side effects that a reset could repeat.
     ///
     /// An earlier step is not listed, although it runs again if its input changes. A tool call is listed even if its
     /// effect's record would prevent a second run, because the model may choose other arguments.
@@ -57,7 +57,31 @@ extension OrchestraClient {
     ///   cannot be reset to that step, or with `forbidden` for a user without `workflows:manage`.
     public func previewReset(of id: String, to step: String) async throws(OrchestraError) -> ResetPreview {
         let root = try await history(of: id)
-        let logged = try await grain(WorkflowGrain.self, key: id).decisions()
+        guard root.snapshot.status != .cancelled else {
+            throw OrchestraError(
+                .conflict, "The workflow \"\(id)\" was cancelled and cannot be reset.", nextStep: "Fork it instead.")
+        }
+        return try await preview(repeating: root.stepsRepeatedByReset(to: step), of: root)
+    }
+
+    /// Returns the earlier decisions of a workflow, and the side effects that a fork could repeat.
+    ///
+    /// A fork requests every approval again, so the preview also lists the steps that follow an earlier approval.
+    ///
+    /// - Parameters:
+    ///   - id: The id of the workflow or the conversation.
+    ///   - step: The name of the first step that the fork runs.
+    /// - Throws: `OrchestraError` with `notFound` for an unknown workflow or step, with `conflict` if the workflow
+    ///   cannot be forked from that step, or with `forbidden` for a user without `workflows:manage`.
+    public func previewFork(of id: String, from step: String) async throws(OrchestraError) -> ResetPreview {
+        let root = try await history(of: id)
+        return try await preview(repeating: root.stepsRepeatedByFork(from: step), of: root)
+    }
+
+    private func preview(repeating repeated: [WorkflowHistory.Step], of root: WorkflowHistory)
+        async throws(OrchestraError) -> ResetPreview
+    {
+        let logged = try await grain(WorkflowGrain.self, key: root.snapshot.workflowID).latestDecisions()
         var preview = ResetPreview(decisions: root.pastDecisions(logged: logged))
         var remainingWorkflows = ResetPreview.maximumCount
 
@@ -75,7 +99,7 @@ extension OrchestraClient {
                 }
             }
         }
-        try await add(root.steps(repeatedFrom: step), of: root.snapshot.workflowID)
+        try await add(repeated, of: root.snapshot.workflowID)
         return preview
     }
 

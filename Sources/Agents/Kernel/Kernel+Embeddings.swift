@@ -72,7 +72,7 @@ extension Kernel {
             return response
         } catch {
             operation.record(error, duration: started.duration(to: .now))
-            await settle?(error.usage(sentBytes: texts.reduce(0) { $0 + $1.utf8.count }, receivedBytes: 0))
+            await settle?(error.usage(sentBytes: texts.reduce(0) { $0 + $1.utf8.count }, outputTokens: 0))
             throw error
         }
     }

@@ -105,8 +105,9 @@ extension Kernel {
             operation.record(error, duration: started.duration(to: .now))
             // Models other than `ModelClient` do not notify the observer themselves.
             if error.code == .rateLimited { RateLimitObserver.current?.notify() }
-            await settle?(
-                error.usage(sentBytes: request.promptBytes, receivedBytes: receivedBytes.load(ordering: .relaxed)))
+            let generated = request.estimatedOutputTokens(
+                receivedBytes: receivedBytes.load(ordering: .relaxed), after: started.duration(to: .now))
+            await settle?(error.usage(sentBytes: request.promptBytes, outputTokens: generated))
             logger.debug("\(operation.spanName)", metadata: [AgentTelemetry.Name.errorType: "\(error.code)"])
             throw error
         }
@@ -132,5 +133,18 @@ extension ResponseChunk {
         switch self {
         case .text(let piece), .reasoning(let piece): piece.utf8.count
         }
+    }
+}
+
+extension ChatRequest {
+    /// The speed at which a model is assumed to generate output that has not arrived, in tokens per second.
+    private static let assumedOutputRate = 100.0
+
+    /// Estimates the output of a request that has ended early.
+    ///
+    /// The received text is not enough. A request may not be streamed, and providers also bill hidden reasoning.
+    func estimatedOutputTokens(receivedBytes: Int, after elapsed: Duration) -> Int {
+        let byTime = Int(elapsed / .seconds(1) * ChatRequest.assumedOutputRate)
+        return min(max(receivedBytes / TokenEstimate.bytesPerToken, byTime), settings.maxTokens ?? .max)
     }
 }

@@ -32,6 +32,22 @@ package struct UsageLimiter: ModelRequestLimiter {
 
     package init() {}
 
+    /// The name of the budget that covers all model requests of a tenant.
+    package static let tenantBudgetName = "orchestra.tenant"
+
+    /// Returns the error for a request that the quota with the given key cannot cover.
+    private static func exhausted(_ key: String, needed: Int64, left: Int64) -> ModelError {
+        let name = Tenant(owning: key).localName(of: key)
+        let isTenantBudget = name == "budget/\(tenantBudgetName)"
+        return ModelError(
+            .limitReached,
+            "The next model request could cost \(Money(micros: needed)), but only \(Money(micros: left)) is left in the "
+                + (isTenantBudget ? "tenant's budget." : "\(name.replacing("/", with: " "))."),
+            nextStep: isTenantBudget
+                ? "Wait until earlier spending has expired, or ask an operator to raise agent.tenant.budget.limit."
+                : "Raise the budget, or lower maxTokens in the agent's settings.")
+    }
+
     /// The budgets that every request of the task counts against.
     private var chargedBudgets: [Budget] { [tenant == .none ? nil : tenantBudget(tenant)].compactMap(\.self) + budgets }
 
@@ -149,11 +165,7 @@ package struct UsageLimiter: ModelRequestLimiter {
             }
             guard case .rejected(let left, let milliseconds) = decision else { return grain }
             guard let milliseconds, milliseconds < UsageLimiter.maximumRefillDelay else {
-                throw ModelError(
-                    .limitReached,
-                    "The next model request could cost \(Money(micros: reservation.amount)), but only "
-                        + "\(Money(micros: left)) is left in the \(name.replacing("/", with: " ")).",
-                    nextStep: "Raise the budget, or lower maxTokens in the agent's settings.")
+                throw UsageLimiter.exhausted(name, needed: reservation.amount, left: left)
             }
             let wait = Duration.milliseconds(milliseconds)
             guard ContinuousClock.now + wait < end else {

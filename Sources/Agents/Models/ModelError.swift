@@ -106,14 +106,15 @@ public struct ModelError: Error, Sendable, CustomStringConvertible {
 
     /// Returns the estimated usage of a request that has ended with this error, or `nil` if the model may have
     /// generated a whole response.
+    /// A user can cause cancellations and filtered responses at will, so these must not keep their whole reservation.
     ///
-    /// A user can cause cancellations and filtered responses at will, so these count only what was sent and received.
-    package func usage(sentBytes: Int, receivedBytes: Int) -> TokenUsage? {
+    /// - Parameters:
+    ///   - sentBytes: The size of the prompt.
+    ///   - outputTokens: The estimated number of tokens that the model has generated.
+    package func usage(sentBytes: Int, outputTokens: Int) -> TokenUsage? {
         if isFree { return TokenUsage(inputTokens: 0, outputTokens: 0) }
         guard code == .cancelled || code == .contentFiltered else { return nil }
-        return TokenUsage(
-            inputTokens: sentBytes / TokenEstimate.bytesPerToken,
-            outputTokens: receivedBytes / TokenEstimate.bytesPerToken)
+        return TokenUsage(inputTokens: sentBytes / TokenEstimate.bytesPerToken, outputTokens: outputTokens)
     }
 
     /// Returns the error for a truncated response. A partial tool call must not run, and a partial answer must not

@@ -9,6 +9,7 @@ import OrchestraWorkflows
 /// record's key is a digest, so a record whose arguments and result were erased contains no user data.
 package struct EffectRecord: ErasableGrain, Codable {
     package static let type: GrainType = "effect"
+    package static let hasSeveralUsers = false
     package static let access = AccessPolicy<Self>.closed
     package static let options = GrainOptions(essentialCommands: [Settle.name, EraseData.name])
 

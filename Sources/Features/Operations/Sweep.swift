@@ -16,6 +16,12 @@ package enum Sweep: Codable, Sendable {
 
     private static let pageSize = 500
 
+    /// The grain types that the deletion of a user or a tenant visits. Add each new feature that has such a type.
+    package static let erasableGrains: [any ErasableGrain.Type] = {
+        let features = Application(including: [.conversations, .knowledge, .sessions])
+        return (features.builtInGrains + [BlobRecord.self]).compactMap { $0 as? any ErasableGrain.Type }
+    }()
+
     /// Returns the number of matches.
     package func count(_ cluster: OrchestraClient) async throws(OrchestraError) -> Int {
         var count: Int = 0
@@ -85,11 +91,10 @@ package enum Sweep: Codable, Sendable {
         case .copies(let user):
             search = GrainSearch(WorkflowGrain.type, query: nil, limit: limit)
             search.attributes = GrainListing.attributes(
-                ofCopiesFrom: Caller.identities(named: user, in: tenant)[0].requesterID ?? "")
+                ofCopiesFrom: Caller.requesterID(of: user, in: tenant))
         case .grains(let type, let user):
             search = GrainSearch(try GrainType(type), query: nil, limit: limit)
-            // Sessions and shared memories have the data of several users, so they have no owner.
-            if let user, [EffectRecord.type.name, BlobRecord.type.name].contains(type) {
+            if let user, Sweep.erasableGrains.contains(where: { $0.type.name == type && !$0.hasSeveralUsers }) {
                 search.owners = Sweep.owners(named: user, cluster)
             }
         }
@@ -120,9 +125,10 @@ package enum Sweep: Codable, Sendable {
         async throws(OrchestraError)
     {
         let timeout = Duration.seconds(30)
-        // A batch only relays its user's request, so the silo must apply the same rules as to a single one.
-        let workflow = try cluster.acting(as: cluster.caller.asUser, in: cluster.tenant).grain(
-            WorkflowGrain.self, key: key)
+        // A batch only relays an administrator's request, so the silo must apply the same rules as to a single one.
+        // For any other user, only application code can have started it.
+        let sender = cluster.caller.has(.manage) ? cluster.caller.asUser : cluster.caller
+        let workflow = try cluster.acting(as: sender, in: cluster.tenant).grain(WorkflowGrain.self, key: key)
         switch action {
         case .cancel(let reason): _ = try await workflow.send(CancelWorkflow(reason: reason), timeout: timeout)
         case .reset(let step):
@@ -151,8 +157,7 @@ extension BatchOperation.Subject {
     /// - Parameter time: The time at which the operation was accepted. Workflows from that time on do not match, so
     ///   that the sweep ends.
     package func sweeps(startingAt time: Timestamp) -> [Sweep] {
-        let builtIn = Application(including: [.conversations, .knowledge, .sessions]).builtInGrains + [BlobRecord.self]
-        let types = builtIn.filter { $0 is any ErasableGrain.Type }.map { $0.type.name }
+        let types = Sweep.erasableGrains.map { $0.type.name }
         switch self {
         case .workflows(var filter, let action):
             filter.until = min(filter.until ?? time, time)

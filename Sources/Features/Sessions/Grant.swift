@@ -1,5 +1,6 @@
 package import OrchestraCore
 package import OrchestraGrains
+import OrchestraRecords
 import OrchestraWorkflows
 
 /// A user's permission for something that outlives the request, such as a webhook, a link code or a linked account.
@@ -13,9 +14,9 @@ package struct Grant: Codable, Sendable, Hashable {
     /// The user who has issued a grant.
     private struct Issuer: Codable, Sendable, Hashable {
         var ownerID: String
-        /// The key of the user's ``RevocationCounter``, and its value when the grant was issued.
-        var counter: String
-        var revocations: Int
+        /// The key of the user's ``GrantIssuer``, and its epoch when the grant was issued.
+        var key: String
+        var epoch: String
     }
 
     /// The API key whose revocation ends the grant.
@@ -29,9 +30,9 @@ package struct Grant: Codable, Sendable, Hashable {
         let caller = cluster.caller
         keyID = caller.keyID
         expiresAt = caller.authentication == .token ? .now + Grant.tokenLifetime : nil
-        guard let ownerID = caller.ownerID, let user = caller.user else { return }
-        let counter = RevocationCounter.key(of: user, in: caller.homeTenant)
-        issuer = Issuer(ownerID: ownerID, counter: counter, revocations: try await cluster.revocations(in: counter))
+        guard let ownerID = caller.ownerID, let grain = try cluster.ownGrantIssuer() else { return }
+        let epoch = try await grain.send(GrantIssuer.Issue(proposedEpoch: Hexadecimal.random(byteCount: 8)))
+        issuer = Issuer(ownerID: ownerID, key: grain.id.key, epoch: epoch)
     }
 
     func hasExpired(at now: Timestamp) -> Bool { expiresAt.map { $0 <= now } ?? false }
@@ -41,7 +42,8 @@ package struct Grant: Codable, Sendable, Hashable {
     /// Returns whether the user was revoked or deleted after issuing the grant.
     func isIssuerRevoked(_ cluster: OrchestraClient) async throws(OrchestraError) -> Bool {
         guard let issuer else { return false }
-        return try await cluster.revocations(in: issuer.counter) != issuer.revocations
+        let grain = try cluster.acrossTenants.grain(GrantIssuer.self, key: issuer.key)
+        return try await grain.query(GrantIssuer.GetEpoch()).value != issuer.epoch
     }
 
     /// Returns whether the grant may be used now. Workers cannot call this method, because they cannot read API keys.
@@ -56,39 +58,86 @@ package struct Grant: Codable, Sendable, Hashable {
     }
 }
 
-/// Counts how often one user was revoked. Each revocation ends all earlier ``Grant``s of the user.
-struct RevocationCounter: BuiltInGrain, Codable {
-    static let type: GrainType = "revocation-counter"
+/// The grain on which all ``Grant``s of one user depend. A revocation deletes it, and so ends them.
+struct GrantIssuer: ErasableGrain, Codable {
+    static let type: GrainType = "grant-issuer"
+    static let hasSeveralUsers = false
     static let access = AccessPolicy<Self>([
-        .command(Revoke.self, requiring: [.manage]), .query(Read.self, requiring: .anyWorkflowAccess),
+        .command(Issue.self, if: { try authorizeUser($1) }),
+        .command(CountLinkCode.self, if: { try authorizeUser($1) }),
+        .command(Revoke.self, requiring: [.manage]),
     ])
-    static let options = GrainOptions(essentialCommands: [Revoke.name])
+    static let options = GrainOptions(essentialCommands: [Issue.name, Revoke.name, EraseData.name])
+    private static let maximumLinkCodes = 20
 
-    private var count = 0
+    /// A random text that all grants since the last revocation have.
+    private var epoch: String?
+    /// The times at which the user's link codes expire.
+    private var linkCodes: [Timestamp] = []
+
+    var listing: GrainListing? { .erasable(at: Timestamp(millisecondsSinceEpoch: 0)) }
 
     /// Returns the key for an API key, a token's subject and an external account with the same name.
     static func key(of user: String, in tenant: Tenant) -> String { tenant.key(shortDigest(of: user)) }
 
+    /// Replies with the epoch of a new grant.
+    struct Issue: GrainCommand {
+        typealias Reply = String
+        /// The epoch that begins if there is none.
+        var proposedEpoch: String
+    }
+
+    /// Limits the number of link codes. They belong to no tenant, so no quota covers them.
+    struct CountLinkCode: GrainCommand { typealias Reply = NoReply }
     struct Revoke: GrainCommand { typealias Reply = NoReply }
-    struct Read: GrainQuery { typealias Reply = Int }
+    struct GetEpoch: GrainQuery { typealias Reply = String? }
 
     static let handlers = Handlers<Self> {
-        Command(Revoke.self) { counter, _, _ in
-            counter.count += 1
+        Command(Issue.self) { issuer, issue, _ in
+            let epoch = issuer.epoch ?? issue.proposedEpoch
+            issuer.epoch = epoch
+            return epoch
+        }
+        Command(CountLinkCode.self) { issuer, _, turn in
+            issuer.linkCodes.removeAll { [now = turn.now] in $0 <= now }
+            guard issuer.linkCodes.count < maximumLinkCodes else {
+                throw OrchestraError(
+                    .quotaExceeded, "You have created \(maximumLinkCodes) link codes in the last \(LinkCode.lifetime).",
+                    nextStep: "Use one of them, or wait until they have expired.")
+            }
+            issuer.linkCodes.append(turn.now + LinkCode.lifetime)
             return NoReply()
         }
-        Query(Read.self) { counter, _ in counter.count }
+        Command(Revoke.self) { _, _, turn in
+            turn.deleteState()
+            return NoReply()
+        }
+        // The deletion of a user sends `Revoke` instead.
+        Command(EraseData.self) { _, erasure, turn in
+            if case .everything = erasure.source { turn.deleteState() }
+            return NoReply()
+        }
+        Query(GetEpoch.self) { issuer, _ in issuer.epoch }
+    }
+
+    private static func authorizeUser(_ request: AccessRequest) throws(OrchestraError) {
+        try request.require(anyOf: .anyWorkflowAccess)
+        guard request.key == key(of: request.caller.user ?? "", in: request.caller.homeTenant) else {
+            throw OrchestraError(.forbidden, "These grants belong to another user.")
+        }
     }
 }
 
 extension OrchestraClient {
-    fileprivate func revocations(in counter: String) async throws(OrchestraError) -> Int {
-        try await acrossTenants.grain(RevocationCounter.self, key: counter).query(RevocationCounter.Read()).value
+    /// Returns the issuer of the grants of the user as whom the client acts, or `nil` for an anonymous caller.
+    func ownGrantIssuer() throws(OrchestraError) -> GrainReference<GrantIssuer>? {
+        guard let user = caller.user else { return nil }
+        return try acrossTenants.grain(GrantIssuer.self, key: GrantIssuer.key(of: user, in: caller.homeTenant))
     }
 
     /// Ends all grants that a user of the client's tenant has issued so far.
     package func revokeGrants(of user: String) async throws(OrchestraError) {
-        let key = RevocationCounter.key(of: user, in: tenant ?? .none)
-        _ = try await grain(RevocationCounter.self, key: key).send(RevocationCounter.Revoke())
+        let key = GrantIssuer.key(of: user, in: tenant ?? .none)
+        _ = try await grain(GrantIssuer.self, key: key).send(GrantIssuer.Revoke())
     }
 }

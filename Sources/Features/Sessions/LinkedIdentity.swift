@@ -117,9 +117,11 @@ extension UserSession {
             throw OrchestraError(
                 .forbidden, "An anonymous caller cannot link an account.", nextStep: "Send an API key or a token.")
         }
+        _ = try await cluster.ownGrantIssuer()?.send(GrantIssuer.CountLinkCode())
         let code = Hexadecimal.random(byteCount: 12)
         let link = LinkedIdentity.Link(
             caller: caller.encoded, scopes: scopes, grant: try await Grant(issuedBy: cluster), session: grain.id.key)
+        // The key is a digest of a new random code.
         let record = try cluster.asApplication.grain(LinkCode.self, key: shortDigest(of: code))
         return (code, try await record.send(LinkCode.Issue(link: link)))
     }

@@ -6,6 +6,7 @@ import OrchestraWorkflows
 /// The grain that stores the session of one user or group. ``UserSession`` is its client.
 struct SessionGrain: ErasableGrain, Codable {
     static let type: GrainType = "user-session"
+    static let hasSeveralUsers = true
     static let options = GrainOptions(essentialCommands: [
         Unsubscribe.name, Renew.name, MarkRead.name, RotateSecret.name, EraseData.name,
     ])
@@ -57,6 +58,8 @@ struct SessionGrain: ErasableGrain, Codable {
         var reason: String
         /// If this is set, the subscription is disabled only if it still depends on this API key.
         var keyID: String?
+        /// If this is set, the subscription is disabled only if it was not renewed with another grant.
+        var grant: Grant?
     }
 
     struct RotateSecret: GrainCommand {
@@ -127,7 +130,9 @@ struct SessionGrain: ErasableGrain, Codable {
         }
         Command(Disable.self) { session, disable, turn in
             let current = session.subscriptions.first { $0.id == disable.id }
-            if let current, disable.keyID == nil || disable.keyID == current.grant.keyID {
+            if let current, disable.keyID == nil || disable.keyID == current.grant.keyID,
+                disable.grant == nil || disable.grant == current.grant
+            {
                 _ = try session.change(disable.id, turn: &turn) { $0.disabledReason = disable.reason }
             }
             return NoReply()
@@ -205,8 +210,10 @@ struct SessionGrain: ErasableGrain, Codable {
             case .everything: true
             }
         }
+        // A replay can deliver a notification to a webhook that its entry does not list.
+        let webhooks = subscriptions.filter { $0.webhook != nil }.map(\.id)
         for entry in erased {
-            for subscription in entry.webhooks {
+            for subscription in Set(entry.webhooks).union(webhooks).sorted() {
                 try turn.delete(internalWorkflow: WebhookDelivery.id(of: entry.notification, turn.key, subscription))
             }
         }

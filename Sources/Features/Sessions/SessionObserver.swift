@@ -9,7 +9,7 @@ extension Application {
     /// The built-in feature that provides user sessions, notifications and webhooks.
     package static let sessions = Application(
         builtInGrains: [
-            SessionGrain.self, SubscriptionIndex.self, LinkedIdentity.self, LinkCode.self, RevocationCounter.self,
+            SessionGrain.self, SubscriptionIndex.self, LinkedIdentity.self, LinkCode.self, GrantIssuer.self,
         ],
         workflows: [WebhookDelivery.self], activities: [WebhookSender.unconfigured])
 }

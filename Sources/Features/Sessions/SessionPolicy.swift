@@ -5,10 +5,18 @@ import OrchestraWorkflows
 /// The rules for what users may do with a session.
 extension SessionGrain {
     static let access = AccessPolicy<SessionGrain>([
-        .command(Subscribe.self, inspecting: { try $0.authorizeSubscription($1, $2) }),
-        .command(Unsubscribe.self, inspecting: { try $0.authorizeRemoval(of: $1.id, $2) }),
-        .command(Renew.self, inspecting: { try $0.authorizeControl(of: $1.id, $2) }),
-        .command(RotateSecret.self, inspecting: { try $0.authorizeControl(of: $1.id, $2) }),
+        .command(
+            Subscribe.self,
+            inspecting: { session, command, request in try session.authorizeSubscription(command, request) }),
+        .command(
+            Unsubscribe.self,
+            inspecting: { session, command, request in try session.authorizeRemoval(of: command.id, request) }),
+        .command(
+            Renew.self,
+            inspecting: { session, command, request in try session.authorizeControl(of: command.id, request) }),
+        .command(
+            RotateSecret.self,
+            inspecting: { session, command, request in try session.authorizeControl(of: command.id, request) }),
         .command(MarkRead.self, if: { try authorizeMember($1) }),
         .query(Read.self, if: { try authorizeMember($1) }),
         .query(ReadSubscription.self, if: { try authorizeMember($1) }),

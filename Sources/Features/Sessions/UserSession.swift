@@ -118,7 +118,6 @@ public struct UserSession: Sendable {
 
     /// Enables a subscription, and makes it depend on the caller's current credential.
     package func renew(subscription id: String) async throws(OrchestraError) -> Subscription {
-
         let renew = SessionGrain.Renew(id: id, subscriber: subscriber, grant: try await Grant(issuedBy: cluster))
         return try await waitUntilActive(grain.send(renew))
     }
@@ -142,6 +141,7 @@ public struct UserSession: Sendable {
         // The index receives the subscription a few milliseconds after the session. This is not a long poll, because
         // that would not end if the subscription is deleted in between.
         let deadline = cluster.clock.now + .seconds(10)
+        // The query reveals only whether the user's own tenant has such a subscription.
         while try await !cluster.asApplication.hasCompletionSubscribers(in: Tenant(owning: grain.id.key)) {
             guard cluster.clock.now < deadline, !Task.isCancelled else {
                 throw OrchestraError(

@@ -265,7 +265,7 @@ struct GatewayAPI: Sendable {
 
     private func addCluster(to routes: inout Routes) {
         let read = { (name: String, summary: String) in
-            Endpoint(name, summary: summary, for: .readCluster)
+            Endpoint(name, summary: summary, for: .readCluster, lifetime: .uncounted)
         }
         routes.get(
             "/v1/cluster/members", read("members", "Lists the cluster's members."),
@@ -301,7 +301,7 @@ struct GatewayAPI: Sendable {
             Endpoint(
                 "clusterEvents", summary: "Streams membership and placement changes as Server-Sent Events.",
                 for: .readCluster, lifetime: .stream), handler: events.cluster)
-        routes.get("/metrics", Endpoint("metrics", for: .readCluster), handler: cluster.metrics)
+        routes.get("/metrics", Endpoint("metrics", for: .readCluster, lifetime: .uncounted), handler: cluster.metrics)
         routes.get("/health/live", Endpoint(public: "live"), handler: cluster.live)
         routes.get("/health/ready", Endpoint(public: "ready"), handler: cluster.ready)
     }

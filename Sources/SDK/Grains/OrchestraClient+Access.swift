@@ -2,8 +2,7 @@ package import OrchestraCore
 
 extension OrchestraClient {
     /// A client for the same user that has the authority of the application, to which no access policy applies.
-    ///
-    /// Use it only after a call that the silo has authorized, and never with a key that the user has chosen.
+    /// The silo does not check its calls, so each use must say why the user may make them.
     package var asApplication: OrchestraClient { acting(as: caller.inherited, in: tenant) }
 
     /// Returns a client for a user's tenant, and the user's name without that tenant's prefix.

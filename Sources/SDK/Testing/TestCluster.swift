@@ -111,11 +111,10 @@ public final class TestCluster: Sendable {
                 nextStep: "Use 1 to 40 of the characters a-z 0-9 -.")
         }
         guard caller.isRestricted else { return client.acting(as: caller, in: tenant) }
-        let direct = caller.changing { fields in
-            fields.isDirect = true
-            fields.permissions = canManage ? [.run, .read, .decide, .manage] : [.run, .read, .decide]
+        let user = caller.changing {
+            $0.permissions = canManage ? [.run, .read, .decide, .manage] : [.run, .read, .decide]
         }
-        return client.acting(as: direct, in: tenant)
+        return client.acting(as: user.asUser, in: tenant)
     }
 
     /// Returns a user's session, with which a test can subscribe to notifications and read them.

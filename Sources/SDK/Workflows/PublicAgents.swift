@@ -6,7 +6,7 @@ package protocol DelegatingWorkflow: Workflow {
 }
 
 /// The work that a ``DelegatingWorkflow`` runs.
-package enum WorkflowTarget: Sendable {
+package enum WorkflowTarget: Codable, Sendable {
     case agent(String)
     case tool(String, agent: String)
     case workflow(String, input: Payload)
@@ -25,13 +25,17 @@ package struct PublicAgents: Sendable {
     ///
     /// - Parameter find: Looks up another workflow of the application by name.
     /// - Throws: ``OrchestraError`` with `notFound` if it is not public, or `invalidArgument` for an invalid input.
-    package func check(
-        _ input: Payload, of function: WorkflowFunction, among find: (String) -> WorkflowFunction?
+    package func checkTarget(
+        of input: Payload, for function: WorkflowFunction, among find: (String) -> WorkflowFunction?
     ) throws(OrchestraError) {
         guard function.isDelegating, let workflow = try function.decode(input) as? any DelegatingWorkflow else {
             return
         }
-        switch workflow.target {
+        try check(workflow.target, among: find)
+    }
+
+    func check(_ target: WorkflowTarget, among find: (String) -> WorkflowFunction?) throws(OrchestraError) {
+        switch target {
         case .agent(let name):
             try check(agent: name)
         case .tool(let tool, let agent):
@@ -42,7 +46,7 @@ package struct PublicAgents: Sendable {
             // The check of the input reports an unknown workflow.
             guard let function = find(name) else { return }
             try function.checkPublic()
-            try check(input, of: function, among: find)
+            try checkTarget(of: input, for: function, among: find)
         }
     }
 

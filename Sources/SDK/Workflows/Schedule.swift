@@ -202,7 +202,7 @@ public struct Schedule: Workflow, InternalProperties {
         let step = "start \(round)"
         if overlap == .skip, try await isLastWorkflowRunning(context, step: "overlap \(round)") { return }
         guard overlap == .queue else {
-            lastWorkflow = try await context.value(context.startCommand(name, input, step: step))
+            lastWorkflow = try await context.value(context.startCommand(name, input, isScheduled: true, step: step))
             return
         }
         context.setCustomStatus("waits for \(name) to end")

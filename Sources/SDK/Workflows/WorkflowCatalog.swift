@@ -126,7 +126,7 @@ package final class WorkflowCatalog: Sendable {
     func latest(_ name: String) -> WorkflowFunction? { functions[name]?.last }
 
     /// Returns the version that new runs start with, or throws `notFound`.
-    func latest(named name: String) throws(OrchestraError) -> WorkflowFunction {
+    func requireLatest(_ name: String) throws(OrchestraError) -> WorkflowFunction {
         guard let function = latest(name) else {
             throw OrchestraError(.notFound, "No workflow is named \"\(name.prefix(100))\" on this cluster.")
         }

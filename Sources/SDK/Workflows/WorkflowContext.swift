@@ -301,8 +301,11 @@ public struct WorkflowContext: Sendable {
     }
 
     /// Returns the step that starts a workflow by name.
+    ///
+    /// - Parameter isScheduled: Whether this workflow is a schedule, whose deletion also deletes the new workflow.
     func startCommand(
-        _ workflow: String, _ input: Payload, id: String? = nil, acrossTenants: Bool = false, step: String
+        _ workflow: String, _ input: Payload, id: String? = nil, acrossTenants: Bool = false, isScheduled: Bool = false,
+        step: String
     ) -> StepCommand {
         let target = id.map { "\(workflow)/\($0)" } ?? workflow
         return StepCommand(
@@ -314,6 +317,10 @@ public struct WorkflowContext: Sendable {
                 var start = StartWorkflow(workflow: workflow, input: input, isChecked: true)
                 start.priority = turn.childScheduling.priority
                 start.fairnessKey = turn.childScheduling.fairnessKey
+                if isScheduled {
+                    start.schedule = turn.key
+                    try turn.append(child.description, to: WorkflowErasure.children)
+                }
                 try turn.tell(
                     StartWorkflow.name, MessageCoding.encode(start), to: child,
                     requestID: "\(turn.grain)#\(number)", replyTo: WorkflowGrain.stepReply)

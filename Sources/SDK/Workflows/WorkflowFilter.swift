@@ -97,6 +97,11 @@ extension Caller {
         fields.otherRequesters.compactMap(Caller.userName(inRequesterID:)).sorted()
     }
 
+    /// Returns the requester id that a user has with every kind of credential.
+    package static func requesterID(of user: String, in tenant: Tenant) -> String {
+        Caller(tenant: tenant == .none ? nil : tenant.name, user: user).requesterID ?? ""
+    }
+
     /// Returns the user's name in a requester id, which is a tenant, a slash and the percent-encoded name.
     package static func userName(inRequesterID id: String) -> String? {
         id.split(atLast: "/")?.tail.removingPercentEncoding

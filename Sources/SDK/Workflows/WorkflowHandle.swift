@@ -33,8 +33,9 @@ extension OrchestraClient {
         _ workflow: W, id: String?, at instant: Timestamp?, lifetime: Duration?, timeout: Duration
     ) async throws(OrchestraError) -> WorkflowHandle<W> {
         let reference = try self.workflow(W.self, id: id ?? UUID().uuidString.lowercased())
-        let input = try await reference.blobs.offload(Payload(workflow))
-        let start = StartWorkflow(workflow: W.name, input: input, startAt: instant, lifetime: lifetime)
+        var start = try await StartWorkflow(workflow, blobs: reference.blobs)
+        start.startAt = instant
+        start.lifetime = lifetime
         _ = try await reference.grain.send(start, timeout: timeout)
         return reference
     }
@@ -61,7 +62,7 @@ extension OrchestraClient {
         _ workflow: W, id: String, signal name: String, _ value: some Codable & Sendable, requestID: String? = nil
     ) async throws(OrchestraError) -> WorkflowHandle<W> {
         let handle = try self.workflow(W.self, id: id)
-        var start = StartWorkflow(W.name, try await handle.blobs.offload(Payload(workflow)))
+        var start = try await StartWorkflow(workflow, blobs: handle.blobs)
         start.signal = DeliverSignal(name, text: try await handle.blobs.offload(Payload(value)))
         _ = try await handle.grain.send(start, requestID: requestID)
         return handle
@@ -253,8 +254,8 @@ public struct WorkflowHandle<W: Workflow>: Sendable {
     public func fork(
         from step: String, with workflow: W? = nil, id: String? = nil
     ) async throws(OrchestraError) -> WorkflowHandle<W> {
-        let input: Payload? = if let workflow { try await blobs.offload(Payload(workflow)) } else { nil }
-        let forked = try await grain.fork(from: step, input, id: id)
+        let changed: StartWorkflow? = if let workflow { try await StartWorkflow(workflow, blobs: blobs) } else { nil }
+        let forked = try await grain.fork(from: step, changed?.input, target: changed?.target, id: id)
         return WorkflowHandle(id: forked.id.key, grain: forked, blobs: blobs)
     }
 }
@@ -302,7 +303,8 @@ extension GrainReference<WorkflowGrain> {
     ///
     /// If `input` is `nil`, the copy has the same input. If `id` is `nil`, it gets a random id.
     package func fork(
-        from step: String, _ input: Payload?, id: String?, timeout: Duration = .seconds(10)
+        from step: String, _ input: Payload?, target: WorkflowTarget? = nil, id: String?,
+        timeout: Duration = .seconds(10)
     ) async throws(OrchestraError) -> GrainReference<WorkflowGrain> {
         let original = try await self.query(GetForkOrigin(), timeout: timeout).value
         let owner = try Caller(encoded: original.owner)
@@ -321,12 +323,12 @@ extension GrainReference<WorkflowGrain> {
             return result
         }
         let decisions = PastDecision.all(
-            in: entries, of: self.id.key, logged: try await self.decisions(), since: original.startedAt)
+            in: entries, of: self.id.key, logged: try await latestDecisions(), since: original.startedAt)
         let start = StartWorkflow(
             workflow: original.workflow, input: input ?? entries.first?.input ?? .empty,
             known: known, inputIsStored: input == nil, origin: "\(self.id.key)/\(step)",
             decisions: decisions, requesters: owner.requesters,
-            copiedUsers: Set(original.copiedUsers + [owner.requesterID].compactMap(\.self)))
+            copiedUsers: Set(original.copiedUsers + [owner.requesterID].compactMap(\.self)), target: target)
         let key = try Tenant(owning: self.id.key).resolve(id ?? UUID().uuidString.lowercased())
         let new = GrainReference(id: try GrainID(type: WorkflowGrain.type, key: key), handler: handler)
         _ = try await new.send(start, timeout: timeout)

@@ -22,12 +22,21 @@ package struct WorkflowHistory: Sendable {
     package var steps: [Step] = []
     fileprivate var entries: [JournalEntry]
 
-    /// Returns the steps that a reset or a fork from a step runs again.
+    /// Returns the steps that a reset runs again.
     ///
     /// - Throws: The same errors as the reset.
-    package func steps(repeatedFrom step: String) throws(OrchestraError) -> [Step] {
+    package func stepsRepeatedByReset(to step: String) throws(OrchestraError) -> [Step] {
         let kept = Set(try InheritedResults.results(before: step, entries).map(\.step))
         return steps.filter { !kept.contains($0.request.name) }
+    }
+
+    /// Returns the steps that a fork can run again. A new decision can change the input of every step that follows it.
+    ///
+    /// - Throws: The same errors as the fork.
+    package func stepsRepeatedByFork(from step: String) throws(OrchestraError) -> [Step] {
+        let repeated = Set(try stepsRepeatedByReset(to: step).map(\.request.name))
+        let firstApproval = steps.firstIndex { $0.request.kind == .approval } ?? steps.endIndex
+        return steps[..<firstApproval].filter { repeated.contains($0.request.name) } + steps[firstApproval...]
     }
 
     /// Returns the decisions that a reset or a fork shows to approvers.

@@ -128,7 +128,11 @@ public struct StartWorkflow: GrainCommand {
     var requesters: Set<String>?
     /// For a fork, the requester ids of the users whose data the original has.
     var copiedUsers: Set<String>?
-    /// The time after which the workflow is deleted, whether it has ended or not.
+    /// The id of the schedule that starts the workflow, and whose deletion deletes it.
+    var schedule: String?
+    /// The work that an input in a blob names, because the silo's gate cannot read that input.
+    var target: WorkflowTarget?
+    /// The time after which the workflow is discarded, whether it has ended or not. See ``DiscardWorkflow``.
     package var lifetime: Duration?
     /// The signal that the workflow receives, whether it is running already or starts now.
     package var signal: DeliverSignal?
@@ -141,6 +145,20 @@ public struct StartWorkflow: GrainCommand {
 
 extension StartWorkflow {
     package init(_ workflow: String, _ input: Payload) { self.init(workflow: workflow, input: input) }
+
+    /// Creates the command for a workflow's value, which is moved to a blob if it is large.
+    init<W: Workflow>(_ workflow: W, blobs: TenantBlobs) async throws(OrchestraError) {
+        self.init(W.name, try await blobs.offload(Payload(workflow)))
+        if BlobReference(input.text) != nil { target = (workflow as? any DelegatingWorkflow)?.target }
+    }
+}
+
+/// The command that deletes a workflow whose user does not want it to be stored. A workflow in which a person has
+/// decided an approval request is kept, so that the requester cannot remove that record.
+package struct DiscardWorkflow: GrainCommand {
+    package typealias Reply = NoReply
+
+    package init() {}
 }
 
 /// The query with which a fork begins. Its access rule decides whether a user may fork the workflow.

@@ -10,7 +10,8 @@ import OrchestraWorkflows
 /// Writes a consistent snapshot of a cluster to a file.
 ///
 /// The snapshot is a *cut*: an offset in each partition, such that every transaction lies entirely before or entirely
-/// after it. The file has the changelog up to the cut, and the inputs and tasks before it that were not processed yet.
+/// after it. The file has the latest record of each changelog key at the cut, and the inputs and tasks before it that
+/// were not processed yet.
 ///
 /// # Finding a cut
 ///
@@ -64,7 +65,7 @@ package final class Backup {
     /// - Parameters:
     ///   - manifest: The cluster's manifest, which must have been checked for damage.
     ///   - silos: A connection to a silo, or `nil` if the silos are stopped.
-    ///   - progress: Receives the size of the file so far.
+    ///   - progress: Receives the size so far of the temporary file, and then of the backup.
     package static func write(
         to path: String, from storage: ClusterStorage, manifest: () async throws -> ClusterManifest,
         silos: (any GrainCallHandler)?, progress: @escaping (_ bytes: Int) -> Void

@@ -83,6 +83,7 @@ package struct WorkflowState: AvroRecord {
             {"name": "owner", "type": ["null", "string"], "default": null, "doc": "The identity that started the workflow, as a JSON object."},
             {"name": "ownerId", "type": ["null", "string"], "default": null, "doc": "The owner id of that identity."},
             {"name": "copiedUsers", "type": {"type": "array", "items": "string"}, "default": [], "doc": "The requester ids of the other users whose data the workflow has copied, as a fork does."},
+            {"name": "startedBy", "type": ["null", "string"], "default": null, "doc": "The id of the parent or the schedule that has started the workflow. Deleting that one deletes this one."},
             {"name": "caller", "type": ["null", "string"], "default": null, "doc": "The identity under which steps run if it is not the owner, such as the sender of a conversation's current message."},
             {"name": "pastDecisions", "type": ["null", "int"], "default": null, "doc": "The journal index of the decisions that were made before a reset or fork."},
             {"name": "carriesApproval", "type": "boolean", "default": false, "doc": "Whether the output may represent an approval that is not tied to a single step. A parent must not reuse such an output."},
@@ -128,6 +129,8 @@ package struct WorkflowState: AvroRecord {
     package var ownerId: String?
     /// The requester ids of the other users whose data the workflow has copied, as a fork does.
     package var copiedUsers: [String]
+    /// The id of the parent or the schedule that has started the workflow. Deleting that one deletes this one.
+    package var startedBy: String?
     /// The identity under which steps run if it is not the owner, such as the sender of a conversation's current
     /// message.
     package var caller: String?
@@ -172,6 +175,7 @@ package struct WorkflowState: AvroRecord {
         owner: String? = nil,
         ownerId: String? = nil,
         copiedUsers: [String] = [],
+        startedBy: String? = nil,
         caller: String? = nil,
         pastDecisions: Int32? = nil,
         carriesApproval: Bool = false,
@@ -201,6 +205,7 @@ package struct WorkflowState: AvroRecord {
         self.owner = owner
         self.ownerId = ownerId
         self.copiedUsers = copiedUsers
+        self.startedBy = startedBy
         self.caller = caller
         self.pastDecisions = pastDecisions
         self.carriesApproval = carriesApproval
@@ -232,6 +237,7 @@ package struct WorkflowState: AvroRecord {
         owner = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
         ownerId = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
         copiedUsers = try reader.readArray { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
+        startedBy = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
         caller = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
         pastDecisions = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readInt() }
         carriesApproval = try reader.readBoolean()
@@ -263,6 +269,7 @@ package struct WorkflowState: AvroRecord {
         writer.writeOptional(owner, nullBranch: 0) { writer, value in writer.writeString(value) }
         writer.writeOptional(ownerId, nullBranch: 0) { writer, value in writer.writeString(value) }
         writer.writeArray(copiedUsers) { writer, value in writer.writeString(value) }
+        writer.writeOptional(startedBy, nullBranch: 0) { writer, value in writer.writeString(value) }
         writer.writeOptional(caller, nullBranch: 0) { writer, value in writer.writeString(value) }
         writer.writeOptional(pastDecisions, nullBranch: 0) { writer, value in writer.writeInt(value) }
         writer.writeBoolean(carriesApproval)
@@ -294,6 +301,7 @@ package struct WorkflowState: AvroRecord {
         owner = try value.field("owner") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
         ownerId = try value.field("ownerId") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
         copiedUsers = try value.field("copiedUsers") { value throws(AvroError) in try value.arrayValue { value throws(AvroError) in try value.stringValue() } }
+        startedBy = try value.field("startedBy") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
         caller = try value.field("caller") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
         pastDecisions = try value.field("pastDecisions") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.intValue() } }
         carriesApproval = try value.field("carriesApproval") { value throws(AvroError) in try value.booleanValue() }

@@ -24,6 +24,7 @@ HOSTILE_VALUES = {
     "a deep array": "[" * 50_000 + "]" * 50_000,
     "a deep and wide array": "[" * 60 + ",".join(["[]"] * 60_000) + "]" * 60,
     "a deep and wide object": '{"a":' * 60 + json.dumps([{}] * 40_000) + "}" * 60,
+    **{f"{depth} levels": "[" * depth + json.dumps([0.5] * 5_000) + "]" * depth for depth in (250, 254)},
     "a huge number": "9" * 100_000,
 }
 VALUE = "$VALUE"
@@ -35,6 +36,9 @@ NESTED_INPUTS = [
 ]
 
 
+NESTED_CASE = {"agent": "clerk", "input": "hello", "toolCalls": [{"name": "count", "arguments": VALUE}]}
+
+
 def bodies_with_one_hostile_field(operation):
     """Yields the operation's example with the placeholder `VALUE` in place of the body, and then of each field."""
     yield VALUE
@@ -44,6 +48,8 @@ def bodies_with_one_hostile_field(operation):
             yield example | {name: VALUE}
     if operation.id == "trigger":
         yield from NESTED_INPUTS
+    if operation.id == "evaluate":
+        yield {"agent": "clerk", "cases": [NESTED_CASE]}
 
 
 @pytest.mark.slow
@@ -68,6 +74,10 @@ class TestHostileInput(ChannelCase):
         data = route_table.encode(body, {TEXT: "text", RECEIVER: "https://example.com"})
         before = self.cpu_seconds()
         response = route_table.send(self.cluster.gateway, self.key, operation.method, url, data)
+        if response.status == 202 and operation.id in ("batch", "evaluate"):
+            # Most of the cost of these requests arises after the response.
+            started = json.loads(response.body)["workflowId"]
+            route_table.send(self.cluster.gateway, self.key, "GET", f"/v1/workflows/{started}?wait=20s")
         used = self.cpu_seconds() - before
         if response.status >= 500 or used > MAXIMUM_CPU_SECONDS:
             self.problems.append(f"{operation}, {what}: {response.status} after {used:.1f} s. {response.body[:200]}")

@@ -1,5 +1,7 @@
 """Tests the rules that follow from who has asked for work: requesters, revocation, deletion, ids and spending."""
 
+import concurrent.futures
+import datetime
 import json
 import re
 import threading
@@ -18,17 +20,19 @@ AGENT_FILES = {
     "metered": "instructions: You cost money.\nbudget: {limit: 0.05, period: 30d}",
     "capped": "instructions: You cost money.\nbudget: {limit: 0.000001, perTenant: true}",
 }
-SETTINGS = {"agent.prices": "script=1/1", "agent.tenant.budget.limit": "1000,frugal=0"}
+SETTINGS = {"agent.prices": "script=1/1,costliest=1/1", "agent.tenant.budget.limit": "1000,frugal=0"}
 
 
 class Model(scripted_model.Model):
-    """Holds back its answer to `hold NAME`, and obeys a command that is anywhere in a team's prompt."""
+    """Holds back its answer to `hold NAME`, and obeys commands in a tool's result or a team's prompt."""
 
     gates = {}
 
     def script(self, messages):
         if re.fullmatch(r"hold \S+", text := messages[-1]["content"]):
             Model.gates.setdefault(text, threading.Event()).wait(60)
+        if messages[-1]["role"] == "tool" and (command := re.search(r"use \w+ \{.*\}", text)):
+            return super().script([{"role": "user", "content": command[0]}])
         commands = re.findall(r"raise \w+ \d+", str(messages))
         if "You are a clerk" in messages[0]["content"] and commands and messages[-1]["role"] != "tool":
             return super().script([{"role": "user", "content": commands[-1]}])
@@ -74,7 +78,8 @@ class TestProvenance(ChannelCase):
         self.boss.finish("private")
         assert self.boss.send("POST", "/v1/workflows/private/reset", {"to": "model 1"})[0] == 403
         batch = self.boss.call("POST", "/v1/batches", {"action": "reset", "step": "model 1", "filter": {}})
-        assert self.boss.finish(batch["workflowId"])["result"]["output"]["applied"] == 0
+        report = self.boss.finish(batch["workflowId"])["result"]["output"]
+        assert (report["applied"], report["skipped"]) == (0, 1)
 
     def test_a_batch_filter_is_bounded(self):
         assert self.boss.send("POST", "/v1/batches", {"action": "cancel", "filter": {"workflow": "a" * 201}})[0] == 400
@@ -90,6 +95,19 @@ class TestProvenance(ChannelCase):
         assert decide(self.boss, request["id"]) == 403
         assert (request["requester"], request["contributors"]) == ("ada", ["boss"])
         assert decide(self.lead, request["id"]) == 200
+
+    def test_a_user_who_cancels_a_child_cannot_approve_what_its_parent_does_next(self):
+        id = self.ada.start("conversation", {"agent": "front", "input": 'use ask_clerk {"input": "hold child"}'})
+        self.cleanup.callback(gate("child").set)
+        batch = {
+            "action": "cancel",
+            "reason": 'use ask_clerk {"input": "raise obeyed 500"}',
+            "filter": {"attributes": {"agent": "clerk"}},
+        }
+        self.boss.call("POST", "/v1/batches", batch)
+        request = pending(self.lead)
+        assert request["workflowId"].startswith(id)
+        assert decide(self.boss, request["id"]) == 403
 
     def test_a_listener_learns_of_an_approval_below_an_agent_tool(self):
         socket = self.connect(self.ada)
@@ -125,7 +143,39 @@ class TestProvenance(ChannelCase):
         assert "approved by lead" in printed
         assert "tool raise" in printed
 
+    def test_a_fork_shows_the_effects_that_follow_an_approval(self):
+        id = self.ask("clerk", "raise forked 500")
+        assert decide(self.lead, pending(self.lead)["id"]) == 200
+        self.ada.finish(id)
+        path = f"/v1/workflows/{id}/steps/{quote('model 2')}/reset-preview"
+        assert self.boss.get(path)["effects"] == []
+        assert [effect["target"] for effect in self.boss.get(f"{path}?fork=true")["effects"]] == ["raise"]
+
+    def test_store_false_keeps_the_record_of_a_decision(self):
+        body = {"model": "clerk", "input": "raise recorded 500", "store": False}
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            response = pool.submit(self.ada.call, "POST", "/v1/responses", body)
+            request = pending(self.lead)
+            assert decide(self.lead, request["id"]) == 200
+            assert response.result()["status"] == "completed"
+        assert len(self.boss.get(f"/v1/workflows/{request['workflowId']}/decisions")["decisions"]) == 1
+
     # Revocation
+
+    def test_a_delayed_start_is_suspended_if_its_key_was_revoked(self):
+        leaver, colleague = self.key_user("leaver"), self.key_user("colleague")
+        soon = (datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=8)).isoformat()
+        id, other = (user.start("Tagged", {"attributes": {}}, startAt=soon) for user in (leaver, colleague))
+        leaver.revoke()
+        assert colleague.finish(other)["status"] == "completed"
+        eventually("it is suspended", lambda: self.boss.get(f"/v1/workflows/{id}")["status"] == "suspended", 10)
+        assert self.boss.call("POST", f"/v1/workflows/{id}/resume")["status"] == "completed"
+
+    def test_revocations_and_link_codes_cannot_fill_a_silo(self):
+        for number in range(5):
+            self.boss.call("POST", f"/v1/users/unknown-{number}/revoke")
+        assert f"grant-issuer/~{self.tenant}~" not in backup_contents(self.cluster)
+        assert [self.ada.send("POST", "link-codes")[0] for _ in range(21)] == [201] * 20 + [429]
 
     def test_a_key_that_is_revoked_before_its_body_arrives_decides_nothing(self):
         self.ada.approval_of(self.ada.start("ask-approval", {"details": "A refund."}, id="late"))
@@ -165,6 +215,19 @@ class TestProvenance(ChannelCase):
         self.boss.call("DELETE", f"/v1/workflows/{id}")
         eventually("the delivery is deleted", lambda: "Zq7Xv9Kw3" not in backup_contents(self.cluster), 15)
 
+    def test_a_replayed_webhook_stops_when_its_user_is_deleted(self):
+        self.lead.subscribe("bulletin.*")
+        self.ada.announce("bulletin.Jy5Kw3Zq7")
+        self.lead.receive(1)
+        hook = self.receiver.hook(lambda _: 503)
+        subscription = self.lead.subscribe("bulletin.*", url=hook.url)
+        delivery = self.lead.call("POST", f"subscriptions/{subscription['id']}/deliveries/1/replay")
+        hook.receive(1)
+        journal = re.compile(f"journal/workflow/~{self.tenant}~{delivery['id']}")
+        assert journal.search(backup_contents(self.cluster))
+        self.boss.finish(self.boss.call("DELETE", "/v1/users/ada")["workflowId"])
+        eventually("the delivery is deleted", lambda: not journal.search(backup_contents(self.cluster)), 15)
+
     def test_a_new_conversation_can_reuse_the_message_ids_of_a_deleted_one(self):
         for _ in range(2):
             assert "event: answer" in say(self.ada, "chat", "scribe", "hello", message="1")
@@ -173,6 +236,8 @@ class TestProvenance(ChannelCase):
     def test_a_response_with_store_false_is_not_kept(self):
         response = self.ada.call("POST", "/v1/responses", {"model": "scribe", "input": "hello", "store": False})
         assert response["status"] == "completed"
+        chat = {"model": "scribe", "messages": [{"role": "user", "content": "hello"}], "store": False}
+        assert self.ada.call("POST", "/v1/chat/completions", chat)["choices"]
         assert self.boss.get("/v1/workflows")["workflows"] == []
 
     def test_an_operator_deletes_a_user_by_their_full_name(self):
@@ -211,12 +276,23 @@ class TestProvenance(ChannelCase):
             self.ada.call("POST", f"/v1/workflows/{id}/cancel")
         assert "event: answer" in say(self.user("bob", tenant="bystander"), "chat", "metered", "hello")
 
-    @pytest.mark.parametrize("choice", [{"agent": "capped"}, {"agent": "scribe", "model": "costliest"}], ids=str)
-    def test_an_evaluation_obeys_the_budgets_and_the_configured_models(self, choice):
-        cases = [{"agent": choice["agent"], "input": f"free ride of {self.tenant}"}]
-        self.boss.finish(self.boss.call("POST", "/v1/evaluations", choice | {"cases": cases})["workflowId"])
-        assert cases[0]["input"] not in str(Model.requests)
+    @pytest.mark.parametrize(
+        ("choice", "refusal"),
+        [
+            ({"agent": "scribe"}, None),
+            ({"agent": "capped"}, "is left in the budget"),
+            ({"agent": "scribe", "model": "costliest"}, "is not configured"),
+        ],
+        ids=["allowed", "budget", "model"],
+    )
+    def test_an_evaluation_obeys_the_budgets_and_the_configured_models(self, choice, refusal):
+        cases = [{"agent": choice["agent"], "input": f"free ride of {self.tenant}."}]
+        report = self.boss.finish(self.boss.call("POST", "/v1/evaluations", choice | {"cases": cases})["workflowId"])
+        assert (cases[0]["input"] in str(Model.requests)) == (refusal is None)
+        assert refusal is None or refusal in str(report["result"])
 
     def test_a_tenants_budget_covers_agents_that_have_none(self):
-        assert "budget" in say(self.user("ada", RUN, tenant="frugal"), "chat", "scribe", "hello")
+        refused = say(self.user("ada", RUN, tenant="frugal"), "chat", "scribe", "hello")
+        assert "agent.tenant.budget.limit" in refused
+        assert "event: answer" not in refused
         assert "event: answer" in say(self.ada, "chat", "scribe", "hello")

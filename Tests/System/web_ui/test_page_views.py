@@ -242,6 +242,7 @@ class TestViews(ViewCase):
         expect(page.get_by_role("list", name="Subscriptions")).to_be_visible()
         check("subscriptions")
         self.press(page, "Delete workflow.failed")
+        self.confirm(page, "Delete")
         expect(page.get_by_text("No subscriptions.")).to_be_visible()
         for title, content in [
             ("Workflows", "tbody tr"),

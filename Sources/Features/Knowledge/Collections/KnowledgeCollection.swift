@@ -87,7 +87,6 @@ extension OrchestraClient {
         try await restricted(to: tenant).grain(KnowledgeCatalog.self, key: KnowledgeCatalog.key)
             .query(KnowledgeCatalog.List()).value
     }
-
 }
 
 /// A tenant's set of documents that agents can search.

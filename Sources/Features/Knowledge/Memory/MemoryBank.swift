@@ -8,6 +8,7 @@ import OrchestraWorkflows
 /// A memory is stored without an embedding, so storing it needs no model. Workers add the embeddings before a recall.
 struct MemoryBank: ErasableGrain, Codable {
     static let type: GrainType = "memory-bank"
+    static let hasSeveralUsers = true
     static let access = AccessPolicy<Self>([
         .command(Remember.self, if: { try authorize($1) }),
         .command(Edit.self, if: { try authorize($1) }),

@@ -63,7 +63,7 @@ struct RecordLog<Record: Codable & Sendable, Summary: Codable & Sendable>: Codab
         obsoleteBytes += slots.remove(at: index).size
         revision += 1
         let time = obsoleteBytes > RecordLog.maximumSize ? turn.now : turn.now + delay
-        guard compactionTime.map({ time < $0 }) ?? true else { return }
+        if let compactionTime, compactionTime <= time { return }
         compactionTime = time
         try turn.schedule(RecordLog.reminder, at: time)
     }

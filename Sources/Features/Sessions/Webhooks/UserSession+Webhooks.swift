@@ -49,6 +49,7 @@ extension UserSession {
                 nextStep: "Use the sequence number of a listed delivery or notification.")
         }
         let delivery = WebhookDelivery(entry.notification, to: subscription, of: grain.id.key)
+        // The silo has let the user read the subscription and the notification.
         try await cluster.asApplication.signalWithStart(
             delivery, id: key(of: delivery), signal: WebhookDelivery.replaySignal, "")
         return delivery.id
@@ -59,6 +60,7 @@ extension UserSession {
     private func describeDelivery(of entry: InboxEntry, to subscription: Subscription) async throws -> API.Delivery {
         let delivery = WebhookDelivery(entry.notification, to: subscription, of: grain.id.key)
         var status: WebhookDelivery.Status?
+        // The silo has let the user read the subscription, whose deliveries are internal workflows.
         do throws(OrchestraError) {
             status =
                 try await cluster.asApplication.workflow(WebhookDelivery.self, id: key(of: delivery))

@@ -83,8 +83,9 @@ package struct WebhookDelivery: DerivedWorkflow {
     }
 
     private func attempt(_ context: WorkflowContext) async throws -> WebhookSender.Outcome {
-        func disable(_ reason: String, keyID: String? = nil) async throws -> WebhookSender.Outcome {
-            let command = SessionGrain.Disable(id: subscription, reason: reason, keyID: keyID)
+        func disable(_ reason: String, keyID: String? = nil, grant: Grant? = nil) async throws -> WebhookSender.Outcome
+        {
+            let command = SessionGrain.Disable(id: subscription, reason: reason, keyID: keyID, grant: grant)
             _ = try await context.send(SessionGrain.self, key: session, command, step: "disable")
             return .stopped(reason: reason)
         }
@@ -93,7 +94,7 @@ package struct WebhookDelivery: DerivedWorkflow {
                 return try await disable("The subscription's API key was revoked or has expired.", keyID: keyID)
             }
             let outcome = try await context.executeActivity(WebhookSender.unconfigured, self, step: "send")
-            if outcome == .revoked { return try await disable(WebhookDelivery.revokedReason) }
+            if case .revoked(let grant) = outcome { _ = try await disable(WebhookDelivery.revokedReason, grant: grant) }
             if outcome == .gone { _ = try await disable(WebhookDelivery.goneReason) }
             return outcome
         } catch is OrchestraError {

@@ -13,7 +13,8 @@ package struct WebhookSender: Sendable {
         /// The receiver has responded with 410, which asks the sender to disable the webhook.
         case gone
         /// The user who made the subscription was revoked.
-        case revoked
+        case revoked(grant: Grant)
+
         /// The subscription was deleted or is inactive.
         case stopped(reason: String)
     }
@@ -50,7 +51,7 @@ package struct WebhookSender: Sendable {
             return .stopped(reason: "The subscription was deleted.")
         }
         if let problem = subscription.inactiveReason(at: .now) { return .stopped(reason: problem) }
-        if try await subscription.grant.isIssuerRevoked(context.cluster) { return .revoked }
+        if try await subscription.grant.isIssuerRevoked(context.cluster) { return .revoked(grant: subscription.grant) }
         guard subscription.subscriber.mayRead(delivery.notification) else {
             return .stopped(reason: "The subscriber may no longer read the notification.")
         }

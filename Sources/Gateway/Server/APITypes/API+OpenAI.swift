@@ -99,6 +99,8 @@ extension API {
         var model: String
         var messages: [InputMessage]
         var stream: Bool?
+        /// Whether the conversation is kept after it has been answered. The default is `true`.
+        var store: Bool?
         var streamOptions: StreamOptions?
         var includeReasoning: Bool?
         var choiceCount: Int?
@@ -107,7 +109,7 @@ extension API {
         var responseFormat: TypedOption?
 
         enum CodingKeys: String, CodingKey {
-            case model, messages, stream
+            case model, messages, store, stream
             case streamOptions = "stream_options"
             case includeReasoning = "include_reasoning"
             case choiceCount = "n"

@@ -35,8 +35,8 @@ struct Principal: Sendable {
     /// The unauthenticated caller of an open gateway. It has every scope.
     static let anonymous = Principal(unauthenticated: .anonymous, scopes: Set(AccessScope.allCases))
 
-    /// The sender of a request to a public endpoint. It has no scope.
-    static let nobody = Principal(
+    /// The sender of a request to a public endpoint. It has no scope, and `channel` only makes the access rules apply.
+    static let publicRequest = Principal(
         unauthenticated: Caller.anonymous.changing { $0.authentication = .channel }.asUser, scopes: [])
 
     private init(unauthenticated caller: Caller, scopes: Set<AccessScope>) {

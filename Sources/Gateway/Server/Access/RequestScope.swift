@@ -8,7 +8,7 @@ import Synchronization
 /// authorize them, and they stop when the key is revoked or the deadline has passed.
 final class RequestScope: Sendable {
     /// The scope of a request that has no credential. Its calls do not reach the cluster.
-    static let unauthenticated = RequestScope(.nobody, access: .unrestricted, system: .unconnected)
+    static let publicRequest = RequestScope(.publicRequest, access: .unrestricted, system: .unconnected)
 
     let principal: Principal
     private let access: Access
@@ -35,7 +35,7 @@ final class RequestScope: Sendable {
     }
 
     /// A client that acts as the user even after the scope has ended. Use it only to stop the request's own work.
-    var cleanup: OrchestraClient { system.acting(as: principal.caller, in: nil) }
+    var cleanupCluster: OrchestraClient { system.acting(as: principal.caller, in: nil) }
 
     /// Whether the user's key was revoked after authentication.
     var isRevoked: Bool { access.hasRevoked(principal) }
@@ -91,8 +91,8 @@ extension Routes.Context {
     /// A client that acts as the request's sender, and adds the prefix of the sender's tenant to keys.
     var tenantCluster: OrchestraClient { client(in: principal.tenant) }
 
-    /// A client for lists, which cover all tenants that the request's sender may read.
-    var listingCluster: OrchestraClient { client(in: principal.readableTenant) }
+    /// A client for the sender's tenant, or for all tenants if the sender has a cluster scope.
+    var widestCluster: OrchestraClient { client(in: principal.readableTenant) }
 
     /// The calls that the request's sender can make to workflows.
     var calls: WorkflowCalls { WorkflowCalls(cluster: cluster) }

@@ -36,6 +36,8 @@ struct ActionEndpoint: Sendable {
         guard DeliverSignal.isName(body.signal) else {
             throw Problem.invalid("The field \"signal\" is not a valid name.", "Use a name of 1 to 200 bytes.")
         }
+        // The silo checks only the ids of users, and the callers of an open gateway are none.
+        try ChosenWorkflowID.checkLength(of: id)
         let name = body.workflow
         let input = Payload(body.input)
         let value = Payload(body.value ?? .string(""))

@@ -41,7 +41,7 @@ struct ConversationEndpoint: Sendable {
         let verdicts = decisions.map {
             API.MiddlewareVerdict(middleware: $0.middleware, stage: $0.stage, decision: $0.decision, reason: $0.reason)
         }
-        let approvals = try await calls.cluster.grain(WorkflowGrain.self, key: id).decisions()
+        let approvals = try await calls.cluster.grain(WorkflowGrain.self, key: id).latestDecisions()
         return try Reply(
             API.Transcript(
                 messages: messages.map(API.Message.init(_:)), usage: API.Usage(usage), decisions: verdicts,

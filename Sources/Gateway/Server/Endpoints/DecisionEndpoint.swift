@@ -28,7 +28,8 @@ struct DecisionEndpoint: Sendable {
                 "previewReset",
                 summary:
                     "Returns the earlier decisions, and the side effects that a reset or fork from a step could repeat.",
-                for: .manageWorkflows), handler: previewReset)
+                for: .manageWorkflows, parameters: [.flag("fork", "Whether to preview a fork instead of a reset.")]),
+            handler: previewReset)
     }
 
     private func decisions(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.DecisionList> {
@@ -43,8 +44,14 @@ struct DecisionEndpoint: Sendable {
     }
 
     private func previewReset(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.ResetPreview> {
-        let preview = try await context.cluster.previewReset(
-            of: context.workflowID(isChange: false), to: context.pathParameter("step"))
+        let id = try context.workflowID(isChange: false)
+        let step = try context.pathParameter("step")
+        let preview =
+            if try QueryParameters(request.uri.query, known: ["fork"]).flag("fork") {
+                try await context.cluster.previewFork(of: id, from: step)
+            } else {
+                try await context.cluster.previewReset(of: id, to: step)
+            }
         return try Reply(API.ResetPreview(preview))
     }
 }

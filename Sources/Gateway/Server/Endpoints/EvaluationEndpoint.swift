@@ -31,8 +31,7 @@ struct EvaluationEndpoint: Sendable {
                 for: .manageWorkflows)
         ) { _, context in
             let id = try context.workflowID(isChange: false)
-            let cluster = context.cluster
-            return try await Reply(cluster.recordedRun(of: id))
+            return try await Reply(context.cluster.recordedRun(of: id))
         }
     }
 

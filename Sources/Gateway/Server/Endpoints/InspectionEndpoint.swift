@@ -68,7 +68,7 @@ struct InspectionEndpoint: Sendable {
             }
             filter.attributes[ConversationOverview.agentAttribute] = agent
         }
-        let cluster = context.listingCluster
+        let cluster = context.widestCluster
         var rows: [API.ConversationSummary] = []
         var cursor: String? = parameters.cursor
         var searched: Int = 0
@@ -98,8 +98,7 @@ struct InspectionEndpoint: Sendable {
 
     private func modelCalls(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.ModelCallList> {
         let id = try context.workflowID(isChange: false)
-        let cluster = context.cluster
-        let transcript = try await cluster.recordedTranscript(of: id, largeMessageBytes: 0)
+        let transcript = try await context.cluster.recordedTranscript(of: id, largeMessageBytes: 0)
         let calls = transcript.calls.map { index, call, usage in
             API.ModelCallSummary(
                 index: index, agent: call.agent, model: call.model, startedAt: call.startedAt,
@@ -111,10 +110,9 @@ struct InspectionEndpoint: Sendable {
 
     private func modelCall(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.ModelCall> {
         let id = try context.workflowID(isChange: false)
-        let cluster = context.cluster
         // The transcript has the agent's instructions, which its owner may not read.
         _ = try await context.calls.status(of: id, timeout: limits.callTimeout * 2, requiring: .manage)
-        let transcript = try await cluster.recordedTranscript(of: id, largeMessageBytes: limits.maximumBodySize)
+        let transcript = try await context.cluster.recordedTranscript(of: id, largeMessageBytes: limits.maximumBodySize)
         guard let index = Int(try context.pathParameter("index")), let exchange = transcript.exchange(at: index) else {
             throw Problem(
                 .notFound, code: "notFound", detail: "The conversation has no model request with this index.",
@@ -129,8 +127,7 @@ struct InspectionEndpoint: Sendable {
 
     private func inputs(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.WorkflowInputs> {
         let id = try context.workflowID(isChange: false)
-        let cluster = context.cluster
-        let history = try await cluster.history(of: id)
+        let history = try await context.cluster.history(of: id)
         var steps: [String: String] = [:]
         var room: Int = InspectionEndpoint.maximumInputBytes
         for step in history.steps.reversed() where ![.entries, .event].contains(step.request.kind) {

@@ -12,7 +12,7 @@ struct ListEndpoint: Sendable {
         let parameters = try QueryParameters(
             request.uri.query, known: WorkflowFilter.parameterNames + ["limit", "after"])
         let filter = try WorkflowFilter { parameters[$0] }
-        let list = try await context.listingCluster.workflows(
+        let list = try await context.widestCluster.workflows(
             matching: filter,
             limit: parameters.number("limit", in: 1...1_000, default: 50),
             after: parameters.cursor,
@@ -26,7 +26,7 @@ struct ListEndpoint: Sendable {
     /// Handles `GET /v1/queues`.
     func queues(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.QueueList> {
         let parameters = try QueryParameters(request.uri.query, known: ["workflow", "limit", "after"])
-        let list = try await context.listingCluster.flowControlQueues(
+        let list = try await context.widestCluster.flowControlQueues(
             of: parameters["workflow"], limit: parameters.number("limit", in: 1...1_000, default: 50),
             after: parameters.cursor, timeout: limits.callTimeout * 2)
         return try Reply(
@@ -37,7 +37,7 @@ struct ListEndpoint: Sendable {
     func queue(_ request: Request, _ context: Routes.Context) async throws -> Reply<FlowControlQueue> {
         let workflow = context.parameters.get("workflow")?.percentDecoded ?? ""
         let key = context.parameters.get("key")?.percentDecoded ?? ""
-        let queue = try await context.listingCluster.flowControlQueue(of: workflow, key: key)
+        let queue = try await context.widestCluster.flowControlQueue(of: workflow, key: key)
         guard let queue else {
             throw Problem(.notFound, code: "notFound", detail: "No workflow runs or waits under this key.")
         }
@@ -51,7 +51,7 @@ struct ListEndpoint: Sendable {
         let own = context.caller.groups
         let groups = context.caller.has(.anyGroup) ? asked : asked?.intersection(own) ?? own
         let limit = try parameters.number("limit", in: 1...1_000, default: 100)
-        let list = try await context.listingCluster.pendingApprovals(
+        let list = try await context.widestCluster.pendingApprovals(
             forGroups: groups, limit: limit, after: parameters.cursor,
             timeout: limits.callTimeout * 2)
         var reply = try Reply(list.requests.map(API.ApprovalRequest.init(_:)))

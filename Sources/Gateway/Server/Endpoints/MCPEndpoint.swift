@@ -182,7 +182,7 @@ struct MCPEndpoint: Sendable {
         // Closing the connection is how clients cancel.
         // If the cancellation fails, the workflow finishes, as it would have without one.
         @Sendable func abandon() async {
-            _ = try? await WorkflowCalls(cluster: context.scope.cleanup).cancel(workflowID, timeout: .seconds(5))
+            _ = try? await WorkflowCalls(cluster: context.scope.cleanupCluster).cancel(workflowID, timeout: .seconds(5))
         }
         guard request.headers[.accept]?.contains("text/event-stream") == true else {
             let toolResult = try await context.waitForResult(to: request, streams, inputSize: size) {

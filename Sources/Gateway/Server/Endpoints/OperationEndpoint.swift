@@ -32,7 +32,7 @@ struct OperationEndpoint: Sendable {
         }
         routes.delete("/v1/users/{user}", deletion("user", summary: "Starts a workflow that deletes a user's data.")) {
             _, context in
-            try await Reply(operation: context.listingCluster.deleteUser(context.pathParameter("user")).id)
+            try await Reply(operation: context.widestCluster.deleteUser(context.pathParameter("user")).id)
         }
         let tenantName = Endpoint.Parameter.text("name", "The tenant's name.", pattern: "^[a-z0-9-]{1,40}$")
         routes.delete(
@@ -63,7 +63,7 @@ struct OperationEndpoint: Sendable {
         let timeout = limits.callTimeout
         // The query makes the owner process a start event that was accepted only a moment ago.
         let found = try await calls.status(
-            of: id, timeout: timeout, after: accepted.position(of: id), requiring: .change)
+            of: id, timeout: timeout, after: accepted.position(of: id))
         if isConversation { try found.requireConversation() }
         _ = try await calls.send(DeleteWorkflow(), to: id, timeout: timeout * 2)
         accepted.forget(id)

@@ -139,7 +139,7 @@ struct SessionEndpoint: Sendable {
     private func revoke(
         _ body: API.Empty, request: Request, context: Routes.Context
     ) async throws -> Reply<API.Revocation> {
-        let (cluster, user) = try context.listingCluster.resolve(user: context.decoded("user"))
+        let (cluster, user) = try context.widestCluster.resolve(user: context.decoded("user"))
         let counts = try await cluster.revokeUser(user)
         return try Reply(API.Revocation(subscriptions: counts.subscriptions, identities: counts.identities))
     }

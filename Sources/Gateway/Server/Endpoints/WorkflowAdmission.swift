@@ -50,7 +50,7 @@ struct WorkflowAdmission: Sendable {
         do throws(OrchestraError) {
             try WorkflowAdmission.checkHistory(of: name, input)
             try workflow.check(input, among: find)
-            try publicAgents.check(input, of: workflow, among: find)
+            try publicAgents.checkTarget(of: input, for: workflow, among: find)
         } catch {
             throw Problem(
                 .unprocessableContent, code: "invalidArgument",

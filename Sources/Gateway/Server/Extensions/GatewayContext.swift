@@ -97,5 +97,4 @@ public struct GatewayContext: Sendable {
         }
         return "\(name):\(account)"
     }
-
 }

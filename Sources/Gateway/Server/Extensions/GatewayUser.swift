@@ -114,7 +114,7 @@ public struct GatewayUser: Sendable {
     public func cancelWorkflow(_ id: String) async throws -> WorkflowSnapshot.Status {
         try await change("cancel", id: id, scopes: [.runWorkflows, .manageWorkflows]) { key in
             // The query makes the owner process a start event that was accepted only a moment ago.
-            _ = try await calls.status(of: key, timeout: timeout, requiring: .change)
+            _ = try await calls.status(of: key, timeout: timeout)
             return try await calls.cancel(key, by: caller.user, timeout: timeout).status
         }
     }
@@ -157,6 +157,7 @@ public struct GatewayUser: Sendable {
     ) async throws -> ConversationReference {
         try await change("sendMessage", id: id, scopes: [.runWorkflows]) { key in
             let admission = services.admission
+            // The gate checks the agent only for a new conversation, not for a shared one that exists.
             try admission.publicAgents.check(agent: agent)
 
             try await admission.checkQuota(key, size: 0, calls)

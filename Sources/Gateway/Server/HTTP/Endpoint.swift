@@ -76,6 +76,8 @@ struct Endpoint: Sendable {
         case longPoll
         /// The handler counts the request, and decides when it ends.
         case stream
+        /// The request is not counted, so that monitoring also works on an overloaded gateway.
+        case uncounted
 
         var timeout: Duration? { self == .stream ? nil : .minutes(2) }
     }
@@ -118,12 +120,12 @@ struct Endpoint: Sendable {
         self.status = status
     }
 
-    /// Creates an endpoint that needs no credential. Its handler has no access to the cluster.
+    /// Creates an endpoint that needs no credential. `context.cluster` is not connected for its requests.
     init(public name: String, summary: String? = nil) {
         self.name = name
         self.summary = summary
         scopes = []
-        lifetime = .stream
+        lifetime = .uncounted
         acceptsLargeBody = false
         status = .ok
     }

@@ -20,7 +20,7 @@ package struct Routes {
     /// The per-request state that a handler receives.
     struct Context: RequestContext {
         var coreContext: CoreRequestContextStorage
-        fileprivate(set) var scope = RequestScope.unauthenticated
+        fileprivate(set) var scope = RequestScope.publicRequest
         /// The request's audit line, or `nil` if the request is not audited.
         fileprivate(set) var audit: AuditLog.Entry?
         let channel: any Channel

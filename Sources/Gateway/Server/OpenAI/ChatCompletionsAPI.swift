@@ -17,6 +17,7 @@ struct ChatCompletionsAPI: CompletionAPI {
         try CompletionRequest.check(toolChoice: body.functionCall, named: "function_call")
         var request = try CompletionRequest(model: body.model, items: body.messages, format: body.responseFormat)
         request.isStreamed = body.stream ?? false
+        request.isStored = body.store ?? true
         request.wantsUsage = body.streamOptions?.includeUsage ?? false
         request.includesReasoning = body.includeReasoning ?? false
         return request

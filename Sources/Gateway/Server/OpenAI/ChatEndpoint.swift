@@ -140,19 +140,20 @@ struct ChatEndpoint: Sendable {
 
     /// Cleans up after the client disconnected or its key was revoked.
     private func abandon(_ run: Run) async {
-        guard run.request.isStored else { return await discard(run) }
+
         // Without an idempotency key, a retry cannot get this completion. Cancel it to avoid further model costs.
         guard !run.isIdempotent else { return }
         // If this fails, the workflow runs to its end. There is no client left to tell.
-        _ = try? await WorkflowCalls(cluster: run.scope.cleanup).cancel(run.id, timeout: .seconds(5))
+        _ = try? await WorkflowCalls(cluster: run.scope.cleanupCluster).cancel(run.id, timeout: .seconds(5))
+        if !run.request.isStored { await discard(run) }
     }
 
     /// Deletes a response that must not be stored.
     private func discard(_ run: Run) async {
         // The user has asked for this deletion, which would otherwise need the scope workflows:manage. If it fails, the
         // workflow deletes itself at the end of its lifetime.
-        _ = try? await WorkflowCalls(cluster: run.scope.cleanup.asApplication).send(
-            DeleteWorkflow(), to: run.id, timeout: .seconds(5))
+        _ = try? await WorkflowCalls(cluster: run.scope.cleanupCluster.asApplication).send(
+            DiscardWorkflow(), to: run.id, timeout: .seconds(5))
     }
 
     private func follow(_ run: Run, onEvent: @escaping @Sendable (ConversationEvent) async throws -> Void) async throws
@@ -175,7 +176,8 @@ struct ChatEndpoint: Sendable {
         do {
             return try await cancelWhenGracefulShutdown {
                 try await run.scope.cluster.answer(
-                    run.request.conversation, id: run.id, timeout: ChatEndpoint.timeout, isKept: run.request.isStored,
+                    run.request.conversation, id: run.id, timeout: ChatEndpoint.timeout,
+                    lifetime: run.request.isStored ? nil : ChatEndpoint.timeout,
                     includesReasoning: run.request.includesReasoning, isLive: run.request.isStreamed, onEvent: onEvent)
             }
         } catch let error as OrchestraError where error.code == .conflict {

@@ -123,7 +123,7 @@ function draw(root, view) {
         root.workflow === 'evaluation' && h('a', {href: `#/evaluations/${encodeURIComponent(id)}`}, 'View the report'),
         action('Export as a test fixture', () => download(`${workflowPath(id)}/fixture`, `${id}.json`), {'data-key': 'export'}),
         root.status === 'suspended' && action('Resume', () => post('resume'), {'data-key': 'resume'}),
-        !isOver(root) && action('Cancel', () => confirmCancellation(() => post('cancel')), {class: 'danger', 'data-key': 'cancel'})),
+        !isOver(root) && action('Cancel', () => confirmCancellation(id, () => post('cancel')), {class: 'danger', 'data-key': 'cancel'})),
       facts({
         ID: id, Agent: agent, User: root.owner, Accepted: ago(acceptedAt), Starts: root.status === 'scheduled' && new Date(startedAt).toLocaleString(),
         Duration: finishedAt && span((Date.parse(finishedAt) - Date.parse(startedAt)) / 1000), 'Model calls': calls.length, Tokens: usage.tokens, Cost: usage.cost,
@@ -207,14 +207,14 @@ async function drawExchange(id, call, view) {
 
 // MARK: Cancellations, resets and forks
 
-function confirmCancellation(cancel) {
-  return formDialog('Cancel this run?', h('p', {}, 'Its pending steps and approval requests end. A cancelled run cannot be resumed or reset.'),
+function confirmCancellation(id, cancel) {
+  return formDialog('Cancel this run?', h('p', {}, `The pending steps and approval requests of ${id} end. A cancelled run cannot be resumed or reset.`),
     'Cancel the run', cancel, {class: 'danger'});
 }
 
 /// Shows the earlier decisions of a run, and the side effects that could repeat from a step.
-async function consequences(id, step) {
-  const {decisions, effects, incomplete} = await api(`${workflowPath(id)}/steps/${encodeURIComponent(step)}/reset-preview`);
+async function consequences(id, step, {fork = false} = {}) {
+  const {decisions, effects, incomplete} = await api(`${workflowPath(id)}/steps/${encodeURIComponent(step)}/reset-preview?fork=${fork}`);
   const describe = effect => h('li', {}, h('strong', {}, effect.target), ` (${effect.kind}) `, effect.input && h('code', {}, effect.input.slice(0, 300)));
   return [
     decisions.length > 0 && [h('h3', {}, 'Earlier decisions'), pastDecisions(decisions)],
@@ -226,7 +226,7 @@ async function consequences(id, step) {
 }
 
 async function confirmReset(id, step, view) {
-  const text = h('p', {}, `The step “${step}” and all later steps run again.`);
+  const text = h('p', {}, `In ${id}, the step “${step}” and all later steps run again, including their approval requests.`);
   await formDialog('Reset this run?', [text, await consequences(id, step)], 'Reset the run', async () => {
     await api(`${workflowPath(id)}/reset`, {method: 'POST', body: {to: step}});
     view.finished.clear();
@@ -235,8 +235,8 @@ async function confirmReset(id, step, view) {
 }
 
 async function confirmFork(id, step) {
-  const text = h('p', {}, `A new run starts from the step “${step}”. Its tools and activities have effects.`);
-  await formDialog('Fork this run?', [text, await consequences(id, step)], 'Start the fork', () => fork(id, step));
+  const text = h('p', {}, `A copy of ${id} runs from the step “${step}”. It requests every approval again, and it really calls its tools and activities.`);
+  await formDialog('Fork this run?', [text, await consequences(id, step, {fork: true})], 'Start the fork', () => fork(id, step));
 }
 
 async function fork(id, from, input) {
@@ -252,7 +252,7 @@ async function editAndFork(id, from) {
   const {input} = await api(`${workflowPath(id)}/inputs`), text = h('textarea', {class: 'grows code'}, pretty(input));
   await formDialog('Edit the input and fork', [
     h('p', {class: 'muted'}, 'The fork is a real run, so its tools and activities have effects. An earlier step runs again if its input changes.'),
-    h('label', {}, 'Input', text), await consequences(id, from),
+    h('label', {}, 'Input', text), await consequences(id, from, {fork: true}),
   ], 'Fork', () => fork(id, from, typeof input === 'string' ? text.value : JSON.parse(text.value)));
 }
 

@@ -173,6 +173,11 @@ struct DeleteCommand: AsyncParsableCommand {
         switch kind {
         case .user:
             let (cluster, user) = try client.resolve(user: name, tenant: tenant)
+            // The deletion also counts the shared grains that it has searched, so its report does not reveal a typo.
+            if try await cluster.countWorkflows(matching: WorkflowFilter(owner: user)) == 0 {
+                Console.printError(
+                    "The user \"\(user)\" has no workflows. If you expected some, check the name and --tenant.")
+            }
             try await cluster.perform(.user(name: user), tenant: nil)
         case .tenant: try await client.perform(.tenant, tenant: name)
         case .workflow, .conversation:

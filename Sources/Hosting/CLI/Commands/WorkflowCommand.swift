@@ -290,12 +290,17 @@ struct ForkWorkflow: AsyncParsableCommand {
 
     @Option(help: ArgumentHelp("The new workflow's ID. Default: a random ID.", valueName: "id"))
     var newID: String?
+    @Flag(help: "Print the earlier decisions and the side effects that could repeat, and start nothing.")
+    var dryRun = false
 
     @OptionGroup var cluster: SiloOptions
 
     mutating func validate() throws { try input?.validateJSON("--input") }
 
     func run() async throws {
+        guard !dryRun else {
+            return Console.print(try await cluster.client().previewFork(of: workflow.id, from: from).consoleText)
+        }
         let input = try input.map { Payload(try JSONValue(parsing: $0)) }
         let forked = try await workflow.connect(cluster).fork(
             from: from, input, id: newID, timeout: cluster.timeLeft)

@@ -13,7 +13,9 @@ extension ResetPreview {
         for past in decisions {
             let verdict = past.decision.resolution?.rawValue ?? (past.decision.isApproved ? "approved" : "rejected")
             let approver = past.decision.isTimedOut ? "timeout" : past.decision.decidedBy ?? "anonymous"
-            lines.append("  \(past.id) \(verdict) by \(approver): \(past.title) \(ResetPreview.excerpt(past.details))")
+            let details = ResetPreview.excerpt(past.decision.edited ?? past.details)
+            let edited = past.decision.edited == nil ? "" : " (edited)"
+            lines.append("  \(past.id) \(verdict) by \(approver): \(past.title) \(details)\(edited)")
         }
         lines.append(effects.isEmpty ? "No step with a side effect runs again." : "Side effects that could repeat:")
         for effect in effects {

@@ -172,7 +172,8 @@ extension ResolvedConfiguration {
         let period = self[ConfigurationKeys.agentTenantBudgetPeriod]
         return { tenant in
             guard let limit = limits?.byName[tenant.name] ?? limits?.standard else { return nil }
-            return Budget(name: "orchestra.tenant", limit: .units(Double(limit)), period: period, perTenant: true)
+            return Budget(
+                name: UsageLimiter.tenantBudgetName, limit: .units(Double(limit)), period: period, perTenant: true)
         }
     }
 }

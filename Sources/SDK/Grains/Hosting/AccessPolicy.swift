@@ -2,8 +2,9 @@ package import OrchestraCore
 
 /// The calls that users may send to the grains of a built-in type. The silo refuses all others.
 ///
-/// A rule runs on the same state as its handler, and directly before it. Handlers therefore contain no access checks.
-/// Rules apply only to calls with the authority of a user. See ``Caller/Authority``.
+/// A rule runs on the same state as its handler, and directly before it. A handler checks only what depends on its own
+/// work, such as the approvers of a request or the owner of a repeated start. Rules apply only to calls with the
+/// authority of a user. See ``Caller/Authority``.
 ///
 /// ```swift
 /// static let access = AccessPolicy<Self>([

@@ -50,7 +50,6 @@ package struct GrainSearch: Sendable, Equatable, Codable {
 
     /// Returns whether `left` comes before `right` in the results.
     package func isOrdered(_ left: Place, _ right: Place) -> Bool { isOldestFirst ? left < right : right < left }
-
 }
 
 /// The result of a ``GrainSearch``.

@@ -180,7 +180,7 @@ extension API {
         package init(_ approval: Approval) { self = approval.isApproved ? .approve : .reject }
     }
 
-    /// A decision that was made before the workflow was reset or forked.
+    /// The record of a decision on an approval request.
     package struct PastDecision: APIValue {
         var id: String
         var step: String

@@ -13,6 +13,9 @@ package enum ApprovalLogEntry: Codable, Sendable {
     /// The workflow has stopped waiting for the decision.
     case withdrawn(id: StepID)
 
+    /// The number of entries in which resets, forks and transcripts look for decisions. A decision takes two.
+    fileprivate static let latestCount = 1_000
+
     var decision: PastDecision? {
         guard case .decided(_, let decision) = self else { return nil }
         return decision
@@ -51,12 +54,10 @@ extension WorkflowInstance {
 }
 
 extension Turn {
-    /// The number of log entries that a reset searches for earlier decisions.
-    private static let searchedApprovalEntries = 1_000
 
     /// Returns the decisions among the latest entries of the workflow's log.
     func latestDecisions() throws(OrchestraError) -> [PastDecision] {
-        let first = max(count(of: .approvals) - Turn.searchedApprovalEntries, 0)
+        let first = max(count(of: .approvals) - ApprovalLogEntry.latestCount, 0)
         return try allElements(ofList: DurableList.approvals.name, from: first)
             .map { element throws(OrchestraError) in try MessageCoding.decode(ApprovalLogEntry.self, from: element) }
             .compactMap(\.decision)
@@ -73,9 +74,17 @@ extension GrainReference<WorkflowGrain> {
     }
 
     /// Returns all decisions of the workflow and its descendants, oldest first.
-    package func decisions() async throws(OrchestraError) -> [PastDecision] {
+    package func decisions() async throws(OrchestraError) -> [PastDecision] { try await allDecisions(from: 0) }
+
+    /// Returns the decisions among the latest entries of the log, oldest first.
+    package func latestDecisions() async throws(OrchestraError) -> [PastDecision] {
+        let count = try await elements(of: .approvals, limit: 1).page.count
+        return count == 0 ? [] : try await allDecisions(from: max(count - ApprovalLogEntry.latestCount, 0))
+    }
+
+    private func allDecisions(from start: Int) async throws(OrchestraError) -> [PastDecision] {
         var all: [PastDecision] = []
-        var next: Int? = 0
+        var next: Int? = start
         while let first = next {
             let page = try await decisions(from: first, limit: 1_000)
             all += page.decisions

@@ -19,6 +19,7 @@ package struct BlobInfo: Codable, Sendable, Hashable {
 /// therefore never remove contents that are in use.
 package struct BlobRecord: ErasableGrain, Codable {
     package static let type: GrainType = "blob-record"
+    package static let hasSeveralUsers = false
     package static let access = AccessPolicy<Self>([
         .command(Reserve.self, requiring: [.run, .manage]),
         // Within a tenant, knowing a blob's id is the permission to read it.
@@ -101,7 +102,6 @@ package struct BlobRecord: ErasableGrain, Codable {
             var contents: Contents?
             var references: Int
             var isErased: Bool
-
         }
     }
 

@@ -54,8 +54,10 @@ package struct TenantBlobs: Sendable {
     /// - Throws: ``OrchestraError`` with `notFound` if the tenant has no such blob.
     package func keep(_ id: String) async throws(OrchestraError) -> BlobInfo {
         _ = try await info(of: id)
-        guard let info = try await reserve(id, BlobRecord.Reserve())?.info else { throw missing(id) }
-        return info
+        // A backup has the record of a released blob, but not its contents.
+        guard let contents = try await reserve(id, BlobRecord.Reserve()), try await store().contains(contents.objectKey)
+        else { throw missing(id) }
+        return contents.info
     }
 
     /// Returns a blob's size, media type and name.

@@ -22,7 +22,7 @@ struct WorkflowAccess: Sendable {
         encodedCaller = state.caller
     }
 
-    /// Creates the access rules of a new workflow.
+    /// Records the owner and the requesters of a new workflow.
     ///
     /// - Parameters:
     ///   - requesters: Further users who must not approve the workflow's requests.
@@ -70,7 +70,7 @@ struct WorkflowAccess: Sendable {
     /// what the workflow does next, so they must not approve it.
     ///
     /// - Parameter mayApprove: Whether one of them may have the permission to decide.
-    mutating func addContributors(_ contributors: Set<String>, mayApprove: Bool = true) throws(OrchestraError) {
+    mutating func addContributors(_ contributors: Set<String>, mayApprove: Bool) throws(OrchestraError) {
         guard !contributors.isEmpty else { return }
         let owner = try owner()
         guard mayApprove || owner.requesters.count < WorkflowAccess.maximumContributors else { return }
@@ -79,7 +79,9 @@ struct WorkflowAccess: Sendable {
 
     /// Records the sender of a signal that is about to reach the function.
     mutating func recordSignal(from sender: Caller) throws(OrchestraError) {
-        try addContributors(sender.requesters, mayApprove: sender.has(.decide) || sender.requesters.count > 1)
+        // The permissions of a sender's linked accounts, or of those for whom it works, are unknown here.
+        let standsForOthers = sender.requesters.count > 1
+        try addContributors(sender.requesters, mayApprove: sender.has(.decide) || standsForOthers)
         try recordInput(from: sender)
     }
 

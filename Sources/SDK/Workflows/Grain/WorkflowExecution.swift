@@ -315,6 +315,7 @@ struct WorkflowExecution: Sendable {
             }
             cancelledAt = turn.now
         }
+        guard try await mayBegin(workflow, turn: &turn) else { return nil }
         let checkAt = supervisor.checkAt
         // A step whose signal has already arrived must not time out.
         let signalled = try signalledSteps(turn)
@@ -326,6 +327,32 @@ struct WorkflowExecution: Sendable {
         }
         try scheduleCheck(&turn)
         return nil
+    }
+
+    /// Returns `false` for a delayed start that is due, but whose API key is no longer valid or cannot be checked now.
+    private mutating func mayBegin(_ workflow: WorkflowInstance, turn: inout Turn) async throws -> Bool {
+        let isDelayedStart = workflow.startedAt > workflow.acceptedAt && continuations == 0 && steps.count == 0
+        guard isDelayedStart, workflow.startedAt <= turn.now, !isCancelled, let key = try workflow.access.owner().keyID
+        else { return true }
+        let isActive: Bool
+        do {
+            isActive = try await turn.query(
+                IsKeyActive(id: key, at: turn.now), of: IsKeyActive.grainType, key: IsKeyActive.grainKey,
+                acrossTenants: true)
+        } catch {
+            // The silo that has the keys is unavailable.
+            supervisor.checkAt = turn.now + .seconds(5)
+            try scheduleCheck(&turn)
+            return false
+        }
+        if isActive { return true }
+        let reason =
+            "The API key that started the workflow was revoked or has expired. Resume the workflow to run it anyway."
+        try supervisor.suspend(
+            workflow, with: Suspension(code: OrchestraError.Code.unauthorized.rawValue, message: reason), turn: &turn)
+        supervisor.checkAt = nil
+        try scheduleCheck(&turn)
+        return false
     }
 
     // MARK: Resuming and cancelling

@@ -87,6 +87,11 @@ public struct WorkflowGrain: Grain {
             try grain.erase(erasure, &turn)
             return NoReply()
         }
+        Command(DiscardWorkflow.self) { grain, _, turn in
+            try grain.workflow.checkExists(turn.key)
+            try grain.discard(&turn)
+            return NoReply()
+        }
         Command(AddDependents.self) { grain, command, turn in
             try grain.workflow.erasure.add(command.dependents, isVacant: grain.workflow.isVacant, turn: &turn)
             return NoReply()
@@ -94,7 +99,7 @@ public struct WorkflowGrain: Grain {
         Reminder(WorkflowErasure.reminder) { grain, turn in try grain.workflow.erasure.proceed(&turn) }
         Reminder(retentionReminder) { grain, turn in try grain.expire(&turn) }
         Reminder(idleReminder) { grain, turn in try grain.expireIfIdle(&turn) }
-        Reminder(lifetimeReminder) { grain, turn in try grain.delete(&turn) }
+        Reminder(lifetimeReminder) { grain, turn in try grain.discard(&turn) }
 
         // The events that end steps.
         On(.agentResults) { grain, result, turn in try await grain.taskDidEnd(result, &turn) }
@@ -231,7 +236,7 @@ public struct WorkflowGrain: Grain {
             result = .failure(OrchestraError(kind.failureCode, error.message, causeCode: cause.rawValue))
         }
         var completion = StepCompletion(step.name, at: turn.now, result)
-        try workflow.access.addContributors(end.contributors ?? [])
+        try workflow.access.addContributors(end.contributors ?? [], mayApprove: true)
         completion.carriesApproval = end.carriesApproval
         if end.carriesApproval == true { workflow.approvals.carriesApproval = true }
         try await deliver(completion, &turn)

@@ -15,6 +15,9 @@ struct WorkflowInstance: Sendable {
     var runID: String
     /// The step that has started this child workflow.
     var parent: StepID?
+    /// The id of the parent or the schedule whose deletion deletes this workflow. Unlike ``parent``, it outlasts a
+    /// reset.
+    var startedBy: String?
     var acceptedAt: Timestamp
     /// The time at which the current execution has started, or will start.
     var startedAt: Timestamp
@@ -44,6 +47,7 @@ struct WorkflowInstance: Sendable {
         inputDigest = state.inputDigest
         runID = state.runId
         parent = state.execution.parent.flatMap { StepID($0) }
+        startedBy = state.startedBy ?? parent?.workflow
         acceptedAt = state.acceptedAt
         startedAt = state.startedAt
         priority = state.priority
@@ -69,6 +73,7 @@ struct WorkflowInstance: Sendable {
         state.inputDigest = inputDigest
         state.runId = runID
         state.execution.parent = parent?.description
+        state.startedBy = startedBy
         state.acceptedAt = acceptedAt
         state.startedAt = startedAt
         state.priority = priority

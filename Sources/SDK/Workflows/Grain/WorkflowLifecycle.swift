@@ -116,7 +116,7 @@ extension WorkflowGrain {
         }
         if start.isChecked != true {
             let workflows = turn.workflows
-            let function = try workflows.latest(named: start.workflow)
+            let function = try workflows.requireLatest(start.workflow)
             // The node that moved a large input to the blob store has checked it. A schedule must be checked here.
             if BlobReference(start.input.text) == nil || start.workflow == Schedule.name {
                 try function.check(start.input, isStored: start.inputIsStored == true, among: workflows.latest)
@@ -152,6 +152,7 @@ extension WorkflowGrain {
         workflow.access = WorkflowAccess(
             owner: owner, requesters: command?.requesters ?? [], copiedUsers: command?.copiedUsers ?? [])
         workflow.parent = event.parent.flatMap { StepID($0) }
+        workflow.startedBy = workflow.parent?.workflow ?? command?.schedule
         workflow.priority = event.priority
         workflow.fairnessKey = event.fairnessKey.truncated(toBytes: 200)
         let input = Payload(text: event.input, isJSON: event.inputIsJSON)
@@ -223,6 +224,10 @@ extension WorkflowGrain {
                 throw OrchestraError(
                     .invalidArgument, "The cancellation reason has \(reason.utf8.count) bytes.",
                     nextStep: "Use at most 4,096 bytes.")
+            }
+            // The reason reaches the parent workflow, where it can steer a model.
+            if workflow.parent != nil, turn.identity.authority == .user {
+                try workflow.access.addRequester(turn.identity)
             }
             let end = try await execution.cancel(&workflow, reason: reason, turn: &turn)
             try conclude(end, &turn)
@@ -338,8 +343,11 @@ extension WorkflowGrain {
     private mutating func replaceExecution(reason: String, _ turn: inout Turn) throws {
         try execution.steps.abandon(reason: reason, in: workflow, turn: &turn)
         try workflow.permit.release(&turn)
-        if workflow.isRunning { workflow.tracer.traceEnd(of: workflow, turn) }
-        workflow.tracer.traceParent = nil
+        // An administrative workflow continues as new only to drop its input, so its trace is finite.
+        if turn.workflows.latest(workflow.name)?.isAdministrative != true || !workflow.isRunning {
+            if workflow.isRunning { workflow.tracer.traceEnd(of: workflow, turn) }
+            workflow.tracer.traceParent = nil
+        }
         workflow.startedAt = turn.now
         workflow.approvals.endExecution()
         execution = execution.successor()
@@ -354,6 +362,11 @@ extension WorkflowGrain {
         if workflow.parent == nil, !workflow.runID.isEmpty { try workflow.notifier.notifyOfDeletion(&turn) }
         try becomeTombstone(&turn)
         try workflow.erasure.begin(&turn)
+    }
+
+    /// Deletes a workflow at its user's request, unless it has the record of a decision.
+    mutating func discard(_ turn: inout Turn) throws {
+        if try turn.latestDecisions().isEmpty { try delete(&turn) }
     }
 
     private mutating func becomeTombstone(_ turn: inout Turn) throws {
@@ -377,9 +390,9 @@ extension WorkflowGrain {
     /// Handles the deletion of a parent, or of the grain that started this internal workflow.
     mutating func erase(_ erasure: EraseData, _ turn: inout Turn) throws {
         switch erasure.source {
-        // Another workflow may have had the child's id, and a child that was reset no longer belongs to its parent.
+        // Another workflow may have had the child's id.
         case .workflow(let source):
-            let isChild = workflow.parent?.belongs(to: source) == true
+            let isChild = workflow.startedBy?.hasSameBytes(as: source) == true
             if isChild || turn.workflows.latest(workflow.name)?.isDerived == true { try delete(&turn) }
         case .everything: if workflow.isInternal { try delete(&turn) }
         case .user: break

@@ -16,9 +16,12 @@ package enum WorkflowRight: String, Codable, Sendable {
 extension WorkflowGrain: BuiltInGrain {
     private typealias Rule = AccessPolicy<WorkflowGrain>.Rule
 
+    private enum StartKind { case ordinary, administrative, fork }
+
     package static let access = AccessPolicy<WorkflowGrain>(
         [
-            .command(StartWorkflow.self, inspecting: { try $0.authorizeStart($1, $2) }),
+            .command(
+                StartWorkflow.self, inspecting: { grain, start, request in try grain.authorizeStart(start, request) }),
             .command(CancelWorkflow.self, if: allows(.change)),
             .command(ResumeWorkflow.self, if: allows(.change)),
             .command(DeliverSignal.self, if: allows(.change)),
@@ -26,7 +29,9 @@ extension WorkflowGrain: BuiltInGrain {
             .command(ResetWorkflow.self, if: { try $0.authorizeRepetition($1) }),
             .command(DeleteWorkflow.self, if: allows(.manage)),
 
-            .query(GetStatus.self, inspecting: { try $0.authorize($2, to: $1.requiredRight ?? .read) }),
+            .query(
+                GetStatus.self,
+                inspecting: { grain, query, request in try grain.authorize(request, to: query.requiredRight ?? .read) }),
             .query(GetSummary.self, if: allows(.read)),
             .query(GetDocument.self, if: allows(.read)),
             .query(GetEvents.self, if: allows(.read)),
@@ -42,9 +47,6 @@ extension WorkflowGrain: BuiltInGrain {
             .list(.approvals, if: allowsWaiting),
             .list(.journal, if: allows(.manage)),
         ], search: AccessRules.Search(all: .tenantReaders, own: [.run]))
-
-    /// The number of journal entries among which an execution requests its first task.
-    private static let entriesBeforeFirstTask = 10
 
     private static func allows(_ right: WorkflowRight) -> Rule.Check {
         { grain, request in try grain.authorize(request, to: right) }
@@ -83,17 +85,23 @@ extension WorkflowGrain: BuiltInGrain {
     }
 
     private func authorizeStart(_ start: StartWorkflow, _ request: AccessRequest) throws(OrchestraError) {
-        let function = try request.workflows.latest(named: start.workflow)
-        let isAdministrative = function.isAdministrative && start.origin == nil
-        try request.require(anyOf: isAdministrative || start.origin != nil ? [.manage] : [.run])
-        if start.signal != nil, !workflow.isVacant { try authorize(request, to: .change) }
+        let catalog = request.workflows
+        let function = try catalog.requireLatest(start.workflow)
+        let kind: StartKind = start.origin != nil ? .fork : function.isAdministrative ? .administrative : .ordinary
+        try request.require(anyOf: kind == .ordinary ? [.run] : [.manage])
+        let hasSignal = start.signal != nil
+        if hasSignal, !workflow.isVacant { try authorize(request, to: .change) }
         // A repeated start, or a signal to a running workflow, creates nothing.
-        guard workflow.isVacant || start.signal != nil && !workflow.isRunning else { return }
+        let createsRun = workflow.isVacant || (hasSignal && !workflow.isRunning)
+        guard createsRun else { return }
         _ = try ChosenWorkflowID(request.key)
-        if !isAdministrative { try function.checkPublic() }
-        // A turn cannot read a blob. The gateway that has stored a large input has checked it.
-        guard BlobReference(start.input.text) == nil else { return }
-        try request.workflows.publicAgents.check(start.input, of: function, among: request.workflows.latest)
+        if kind != .administrative { try function.checkPublic() }
+        // A turn cannot read a blob. The client that has stored the input names its target, or has checked it.
+        if let target = start.target {
+            try catalog.publicAgents.check(target, among: catalog.latest)
+        } else if BlobReference(start.input.text) == nil {
+            try catalog.publicAgents.checkTarget(of: start.input, for: function, among: catalog.latest)
+        }
     }
 
     /// Lets a user reset or fork only a workflow that they could have started.
@@ -107,13 +115,10 @@ extension WorkflowGrain: BuiltInGrain {
         let input = try request.journalEntry(first)?.input ?? .empty
         do {
             if BlobReference(input.text) == nil {
-                try catalog.publicAgents.check(input, of: function, among: catalog.latest)
+                try catalog.publicAgents.checkTarget(of: input, for: function, among: catalog.latest)
             } else {
                 // A turn cannot read a blob, but the first task names the agent too.
-                let entries = try (first..<first + WorkflowGrain.entriesBeforeFirstTask).compactMap(
-                    request.journalEntry)
-                let task = entries.compactMap(\.step).first { $0.kind.isTask }
-                try catalog.publicAgents.check(agent: task?.target ?? "")
+                try catalog.publicAgents.check(agent: request.firstTask(from: first)?.target ?? "")
             }
         } catch let error as OrchestraError {
             throw OrchestraError(
@@ -125,6 +130,16 @@ extension WorkflowGrain: BuiltInGrain {
 
 extension AccessRequest {
     fileprivate var workflows: WorkflowCatalog { WorkflowCatalog.cast(dependency) }
+
+    /// Returns the first step at or after a journal index that has a task.
+    fileprivate func firstTask(from first: Int) throws -> StepRequest? {
+        var index = first
+        while let entry = try journalEntry(index) {
+            if let step = entry.step, step.kind.isTask { return step }
+            index += 1
+        }
+        return nil
+    }
 
     fileprivate func journalEntry(_ index: Int) throws -> JournalEntry? {
         try element(DurableList.journal.name, index).map { try JournalEntry(json: $0) }

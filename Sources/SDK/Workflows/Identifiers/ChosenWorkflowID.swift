@@ -17,18 +17,23 @@ package struct ChosenWorkflowID: Sendable {
     /// - Throws: ``OrchestraError`` with `invalidArgument` if the id is empty, too long or contains NUL, and with
     ///   `conflict` if it is reserved for a child workflow.
     package init(_ key: String) throws(OrchestraError) {
+        try ChosenWorkflowID.checkLength(of: key)
         let name = Tenant(owning: key).localName(of: key)
-        let limit = ChosenWorkflowID.maximumLength - (key.utf8.count - name.utf8.count)
-        guard name.utf8.count <= limit else {
-            throw OrchestraError(
-                .invalidArgument, "The id is too long at \(name.utf8.count) bytes.",
-                nextStep: "Use at most \(limit) bytes, so that the ids of child workflows also fit.")
-        }
         if let step = StepID(child: name) {
             throw OrchestraError(
                 .conflict, "The id \"\(name)\" is reserved for a child of the workflow \"\(step.workflow)\".",
                 nextStep: "Choose an id that does not end in a dot and a number.")
         }
         self.key = try GrainID(type: WorkflowGrain.type, key: key).key
+    }
+
+    /// Throws `invalidArgument` if an id with its tenant's prefix leaves no room for the ids of children.
+    package static func checkLength(of key: String) throws(OrchestraError) {
+        let surplus = key.utf8.count - maximumLength
+        guard surplus > 0 else { return }
+        let length = Tenant(owning: key).localName(of: key).utf8.count
+        throw OrchestraError(
+            .invalidArgument, "The id is too long at \(length) bytes.",
+            nextStep: "Use at most \(length - surplus) bytes, so that the ids of child workflows also fit.")
     }
 }

@@ -34,11 +34,8 @@ package struct StepID: Sendable, Hashable, CustomStringConvertible {
     /// The id of the workflow that the step starts, unless the step chooses one.
     package var childID: String { "\(workflow).\(number)" }
 
-    /// Returns whether the step belongs to a workflow.
-    package func belongs(to id: String) -> Bool { workflow.hasSameBytes(as: id) }
-
     package static func == (left: StepID, right: StepID) -> Bool {
-        left.number == right.number && left.belongs(to: right.workflow)
+        left.number == right.number && left.workflow.hasSameBytes(as: right.workflow)
     }
 
     package func hash(into hasher: inout Hasher) {

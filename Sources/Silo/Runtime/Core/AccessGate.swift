@@ -41,7 +41,7 @@ package struct AccessGate: Sendable {
         guard let rule = rules?.search else { throw refusal(of: "a search") }
         var search = original
         if !caller.has(anyOf: [.readCluster, .operateCluster]) {
-            guard search.tenant ?? caller.homeTenant == caller.homeTenant else { return nil }
+            if let tenant = search.tenant, tenant != caller.homeTenant { return nil }
             search.tenant = caller.homeTenant
         }
         if caller.has(anyOf: rule.all) { return search }

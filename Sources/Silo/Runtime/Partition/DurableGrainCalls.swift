@@ -218,5 +218,4 @@ final class DurableGrainCalls: PartitionComponent {
             try await wait.value()
         }
     }
-
 }

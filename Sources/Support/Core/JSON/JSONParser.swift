@@ -35,6 +35,7 @@ package struct JSONParser {
 
     private let bytes: [UInt8]
     private let replacesUnpairedSurrogates: Bool
+    private let maximumDepth: Int
     private var position = 0
     private var depth = 0
     /// The offset of the most recent member name, for error messages.
@@ -42,8 +43,13 @@ package struct JSONParser {
 
     /// Creates a parser.
     ///
-    /// - Parameter replacesUnpairedSurrogates: Whether half of a surrogate pair becomes U+FFFD instead of an error.
-    package init(_ bytes: [UInt8], replacesUnpairedSurrogates: Bool = false) {
+    /// - Parameters:
+    ///   - replacesUnpairedSurrogates: Whether half of a surrogate pair becomes U+FFFD instead of an error.
+    ///   - maximumDepth: The maximum nesting depth of arrays and objects.
+    package init(
+        _ bytes: [UInt8], replacesUnpairedSurrogates: Bool = false, maximumDepth: Int = JSONParser.maximumDepth
+    ) {
+        self.maximumDepth = maximumDepth
         self.bytes = bytes
         self.replacesUnpairedSurrogates = replacesUnpairedSurrogates
         // RFC 8259 lets parsers ignore a byte order mark.
@@ -117,8 +123,8 @@ package struct JSONParser {
     private mutating func list(
         until end: Unicode.Scalar, _ element: (inout JSONParser) throws(JSONParseError) -> Void
     ) throws(JSONParseError) {
-        guard depth < JSONParser.maximumDepth else {
-            throw fail("nested deeper than \(JSONParser.maximumDepth) levels")
+        guard depth < maximumDepth else {
+            throw fail("nested deeper than \(maximumDepth) levels")
         }
         depth += 1
         position += 1

@@ -138,7 +138,7 @@ extension JSONValue: ExpressibleByStringLiteral, ExpressibleByIntegerLiteral, Ex
 
 extension JSONValue: Codable {
     public init(from decoder: any Decoder) throws {
-        if let value = (decoder.userInfo[SourceDocument.key] as? SourceDocument)?.value(at: decoder.codingPath) {
+        if let value = try (decoder.userInfo[SourceDocument.key] as? SourceDocument)?.value(at: decoder.codingPath) {
             self = value
             return
         }

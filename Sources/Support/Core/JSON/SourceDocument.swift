@@ -8,6 +8,11 @@ final class SourceDocument: Sendable {
     /// The key under which a decoder's `userInfo` has the document. The initializer accepts every name.
     static let key = CodingUserInfoKey(rawValue: "orchestra.source")!
 
+    /// The levels that internal messages may add around a user's value of the maximum depth.
+    private static let envelopeDepth = 32
+    /// The depth up to which a value of a rejected text is decoded piece by piece.
+    private static let maximumFallbackDepth = 32
+
     /// A value of the document. It indexes its children when the first of them is needed.
     private final class Node {
         let value: JSONValue
@@ -34,16 +39,29 @@ final class SourceDocument: Sendable {
 
     init(_ text: Bytes) { state = Mutex(.unparsed(text)) }
 
-    /// Returns the value at a coding path, in the form that decoding it piece by piece would give.
-    func value(at path: [any CodingKey]) -> JSONValue? {
-        state.withLock { state in
+    /// - Returns: `nil` if the caller must decode the value piece by piece.
+    /// - Throws: `DecodingError` if that would be too slow.
+    func value(at path: [any CodingKey]) throws -> JSONValue? {
+        let value: JSONValue? = state.withLock { state in
             if case .unparsed(let text) = state {
                 // The decoder reports invalid JSON itself.
-                state = (try? JSONValue(parsing: text)).map { .parsed(Node($0)) } ?? .rejected
+                state = (try? SourceDocument.parse(text)).map { .parsed(Node($0)) } ?? .rejected
             }
             guard case .parsed(let root) = state else { return nil }
             return path.reduce(root) { node, key in node?.child(at: key) }?.value.normalized
         }
+        guard value != nil || path.count <= SourceDocument.maximumFallbackDepth else {
+            throw DecodingError.dataCorrupted(
+                DecodingError.Context(codingPath: path, debugDescription: "The value is nested too deeply."))
+        }
+        return value
+    }
+
+    private static func parse(_ text: Bytes) throws -> JSONValue {
+        var parser = JSONParser(Array(text), maximumDepth: JSONParser.maximumDepth + envelopeDepth)
+        let value = try parser.value()
+        try parser.end()
+        return value
     }
 }
 

@@ -129,12 +129,46 @@ func failure(of body: () async throws -> Any) async -> OrchestraError.Code? {
     }
 
     @Test func revokingAUserEndsTheirLinkCodes() async throws {
-        let (code, _) = try await UserSession(cluster: ada).makeLinkCode(scopes: [])
+        let session = try UserSession(cluster: ada)
+        _ = try await cluster.client.link("discord:2", code: session.makeLinkCode(scopes: []).code, requestID: "first")
+        let (code, _) = try await session.makeLinkCode(scopes: [])
         _ = try await boss.revokeUser("ada")
         let error = await #expect(throws: OrchestraError.self) {
             try await cluster.client.link("discord:1", code: code, requestID: "first")
         }
         #expect(error?.code == .notFound)
+    }
+
+    @Test func applicationCodeDeletesAUserWhileItWorksForAnother() async throws {
+        _ = try await ada.start(Tree(depth: 0), id: "tree")
+        let customer = bob.acting(as: bob.caller.changing { $0.permissions = [.run] }.inherited, in: bob.tenant)
+        let deletion = try await customer.deleteUser("ada")
+        _ = try await deletion.result()
+        #expect(try await ids == [deletion.id])
+    }
+
+    @Test func theRunsOfAScheduleAreDeletedWithIt() async throws {
+        _ = try await ada.start(Schedule(Tree(depth: 0), cron: "* * * * *"), id: "schedule")
+        try await cluster.advance(by: .minutes(2))
+        #expect(try await ids.count == 3)
+        try await delete("schedule")
+        #expect(try await ids == [])
+    }
+
+    @Test func aChildThatWasResetIsDeletedWithItsParent() async throws {
+        _ = try await ada.start(Tree(depth: 1), id: "tree")
+        try await cluster.advance(by: .seconds(1))
+        let child = try boss.workflow(Tree.self, id: "tree.0")
+        try await child.signal("go", "now")
+        _ = try await child.result()
+        try await child.reset(to: "go")
+        try await delete("tree")
+        #expect(try await ids == [])
+    }
+
+    @Test func aLargeInputCannotNameAPrivateAgent() async throws {
+        let large = Conversation(with: "private", input: String(repeating: "a", count: 1 << 20))
+        #expect(await failure { try await ada.start(large) } == .notFound)
     }
 
     @Test func deletingAChildFailsItsParentsStep() async throws {

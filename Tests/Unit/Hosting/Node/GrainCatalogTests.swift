@@ -2,8 +2,10 @@ import OrchestraAssembly
 import OrchestraCore
 import OrchestraGrains
 import OrchestraKafka
+import OrchestraOperations
 import Testing
 
+@testable import OrchestraAgents
 @testable import OrchestraNode
 @testable import OrchestraSessions
 @testable import OrchestraSilo
@@ -121,6 +123,8 @@ private struct Call: CustomStringConvertible {
             guard !type.name.hasPrefix("discord") else { continue }
             let rules = try #require(hosted.options.access, "\(type) is no BuiltInGrain.")
             #expect(Set(rules.checks.keys).isSubset(of: calls.filter { $0.type == type }.map(\.operation)))
+            let isSwept = Sweep.erasableGrains.contains { $0.type == type }
+            #expect(isSwept == (hosted.grain is any ErasableGrain.Type), "Deletions do not visit \(type).")
         }
     }
 
@@ -148,6 +152,39 @@ private struct Call: CustomStringConvertible {
         try await plantMarker()
         let grains = storedGrains().keys.filter { Tenant(owning: $0.key) != .none }
         #expect(await admittedCalls(of: user("ada", in: "acme", with: []), to: Array(grains)) == [])
+    }
+
+    /// Asks the gates directly, which also covers the grains that a test cluster does not run.
+    @Test func userWithoutPermissionsGetsNoDataFromAnyGate() throws {
+        let nobody = user("nobody", in: "acme", with: [])
+        let admitted = try calls.filter { call in
+            let kind: any GrainKind = try #require(
+                catalog.kinds[call.type] ?? catalog.inMemoryKinds[call.type] as (any GrainKind)?)
+            let grain = try GrainID(type: call.type, key: "~acme~any")
+            let payload = request(for: call.operation, to: grain).payload
+            let dependency = catalog.kinds[call.type]?.environment.options.dependency
+            let outcome = Result {
+                try kind.gate.authorize(call.operation, payload: payload, from: nobody, on: kind.initial()) {
+                    AccessRequest(caller: nobody, grain: grain, dependency: dependency)
+                }
+            }
+            guard case .success = outcome else { return false }
+            return call.type != Hoard.type && !call.type.name.hasPrefix("discord")
+        }
+        // A listener may wait for a conversation that has not started. These reads are empty until then.
+        #expect(
+            Set(admitted.map(\.description)) == [
+                "the query GetLineage of workflow", "the query GetPendingApprovals of workflow",
+                "the list approvals of workflow", "the list \(DurableList<JSONDocument>.written.name) of workflow",
+                "the query \(TokenStream.Read.name) of \(TokenStream.type)",
+            ])
+    }
+
+    @Test func anotherUserCannotReadAResponseWhileItIsGenerated() async throws {
+        let stream = try ada.asApplication.grain(TokenStream.self, key: "chat")
+        _ = try await stream.send(TokenStream.Append(chunk: TokenStream.Chunk(entryIndex: 1, attempt: 1, text: marker)))
+        let admitted = await admittedCalls(of: user("bob", in: "acme", with: [.run]), to: [stream.id])
+        #expect(admitted == ["the command Subscribe of \(TokenStream.type)"])
     }
 
     @Test func deletingAUserLeavesTheirDataInNoGrain() async throws {

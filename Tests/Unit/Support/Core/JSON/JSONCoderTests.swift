@@ -9,6 +9,22 @@ import Testing
 
 /// Tests the JSON form of messages and stored values, which must be the same in every version.
 @Suite struct JSONCoderTests {
+    @Test(arguments: [1, 500])
+    func nestedJSONValuesDecodeEquallyInSmallAndLargeTexts(count: Int) throws {
+        let element = #"{"7":[{"b":1.0,"a":[null,true,"x",0.5]}]}"#
+        let text = "[\(Array(repeating: element, count: count).joined(separator: ","))]"
+        let decoded = try JSONCoder.decode([[String: [JSONValue]]].self, from: Bytes(text.utf8))
+        #expect(decoded.count == count)
+        #expect(decoded.allSatisfy { $0["7"]?.map(\.jsonText) == [#"{"a":[null,true,"x",0.5],"b":1}"#] })
+    }
+
+    @Test func aLargeTextThatNeedsTheSlowDecoderCannotBeDeep() throws {
+        // Only Foundation accepts the repeated name.
+        let deep = String(repeating: "[", count: 100) + String(repeating: "]", count: 100)
+        let text = #"{"a":1,"a":1,"deep":\#(deep),"padding":"\#(String(repeating: "x", count: 3_000))"}"#
+        #expect(throws: DecodingError.self) { try JSONCoder.decode(JSONValue.self, from: Bytes(text.utf8)) }
+    }
+
     private struct Everything: Codable, Equatable {
         enum Choice: Codable, Equatable {
             case none
