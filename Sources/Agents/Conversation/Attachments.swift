@@ -14,7 +14,8 @@ extension OrchestraClient {
     /// - Throws: `OrchestraError` with `tooLarge`, `quotaExceeded` or `unavailable`, or with `notFound` if the
     ///   attachment refers to a blob that does not exist.
     public func upload(_ attachment: Attachment) async throws(OrchestraError) -> Attachment {
-        try await blobs.store(attachment)
+        try await blobs.store(attachment, owner: caller.ownerID)
+
     }
 
     /// Returns the contents of a blob of the client's tenant.

@@ -13,30 +13,44 @@ struct ApprovalFeed: Sendable {
     private let session: UserSession
     private let cursorName: String
     private let start: Int
+    private var isSubscribed = false
 
     /// Subscribes for every server that has roles, and returns the feeds.
     static func all(_ bot: Bot, cursors: [String: Int]) async throws -> [ApprovalFeed] {
         var feeds: [ApprovalFeed] = []
         for (server, place) in bot.settings.servers where !place.roles.isEmpty {
             let session = try await retryingOutages {
-                let session = try await bot.gateway.user(
+                try await bot.gateway.user(
                     account: "server-\(server)", tenant: place.tenant, scopes: [.readWorkflows], groups: place.groups
                 ).session
-                try await session.subscribe(to: ["approval.*"], id: "approvals")
-                return session
             }
             let name = "\(server) \(place.tenant ?? "")"
-            feeds.append(
-                ApprovalFeed(
-                    bot: bot, server: server, channel: place.approvalsChannel, session: session, cursorName: name,
-                    start: cursors[name] ?? 0))
+            var feed = ApprovalFeed(
+                bot: bot, server: server, channel: place.approvalsChannel, session: session, cursorName: name,
+                start: cursors[name] ?? 0)
+            feed.isSubscribed = try await feed.subscribe()
+            feeds.append(feed)
         }
         return feeds
     }
 
+    /// Subscribes, or returns `false` if the server's tenant is over its quota. That must not stop the other servers,
+    /// and a subscription from an earlier start still works.
+    private func subscribe() async throws -> Bool {
+        do {
+            try await retryingOutages { try await session.subscribe(to: ["approval.*"], id: "approvals") }
+            return true
+        } catch let error as OrchestraError where error.code == .quotaExceeded {
+            bot.logger.warning("Could not subscribe to the approval requests of the server \(server): \(error.message)")
+            return false
+        }
+    }
+
     func run() async throws {
         var cursor = start
+        var isSubscribed = isSubscribed
         while true {
+            if !isSubscribed { isSubscribed = try await subscribe() }
             let page = try await retryingOutages {
                 try await session.notifications(after: cursor, limit: 20, waitingUpTo: .seconds(30))
             }

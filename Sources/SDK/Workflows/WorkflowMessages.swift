@@ -201,4 +201,6 @@ struct StepEnded: GrainCommand {
     var carriesApproval: Bool?
     /// The requester ids of the other users who have contributed to the child, if there are any.
     var contributors: Set<String>?
+    /// Whether another user's text has reached the child. It is absent otherwise.
+    var hasForeignInput: Bool?
 }

@@ -1,6 +1,7 @@
 """How the Discord gateway handles lost connections, failed requests, crashes and a wrong configuration."""
 
 import collections
+import os
 
 import pytest
 from discord_desk import Desk, DeskCase, echo, payments, words
@@ -237,3 +238,29 @@ class TestUntrustedCertificate(DeskCase):
     def test_the_token_is_not_sent_to_an_untrusted_gateway(self, impostor):
         eventually("the bot tries to connect twice", lambda: impostor.handshakes >= 2)
         assert impostor.gateway.peak_connections == 0
+
+
+@pytest.mark.cluster(shared=False, settings={"quota.tenant.bytes": "hoarder=20000"})
+class TestTenantOverItsQuota(DeskCase):
+    @pytest.fixture
+    def desk(self):
+        with Desk() as desk:
+            guild = desk.discord.add_guild()
+            desk.settings[f"server.{guild}.tenant"] = "hoarder"
+            desk.settings[f"server.{guild}.roles"] = f"{desk.discord.add_role(guild)}=lead"
+            yield desk
+
+    def test_the_bot_still_starts_for_other_tenants(self):
+        self.wait_until_connected()
+        key = self.cluster.create_key("eve", "workflows:run", "--tenant", "hoarder")["key"]
+        eventually(
+            "the tenant is at its quota",
+            lambda: self.send(key, "POST", "/v1/me/memories", {"text": os.urandom(100).hex()})[0] == 429,
+        )
+        # These requests are allowed beyond the quota, and their stored replies use up the rest of it.
+        for _ in range(20):
+            self.send(key, "POST", "/v1/me/notifications/read", {"through": 1})
+        self.kill_connected_gateway()
+        self.wait_until_connected()
+        self.wait_for_answers(self.mention(self.new_user(), "hello"), echo("hello"))
+        assert "Could not subscribe to the approval requests" in self.cluster.logs()

@@ -52,7 +52,12 @@ def chat(user, text):
 
 
 @pytest.mark.slow
-@pytest.mark.cluster(settings={"quota.tenant.bytes": "small=250000,tiny=250000", "quota.tenant.schedules": "small=1"})
+@pytest.mark.cluster(
+    settings={
+        "quota.tenant.bytes": "small=250000,tiny=250000,noisy=50000,late=150000",
+        "quota.tenant.schedules": "small=1",
+    }
+)
 class TestSecurity(ClusterCase):
     def user(self, name, scopes=RUN, tenant="acme"):
         return key_user(self.cluster, name, scopes, *(["--tenant", tenant] if tenant else []))
@@ -179,6 +184,26 @@ class TestSecurity(ClusterCase):
 
         assert 429 in (start_batch() for _ in range(20))
         assert eve.send("POST", "/v1/batches", {"action": "delete", "filter": {}})[0] == 202
+
+    def test_stored_replies_are_limited_beyond_the_quota(self):
+        eve = self.user("rotator", tenant="noisy")
+        subscription = eve.subscribe(
+            *(f"{number}".ljust(100, "a") for number in range(20)), url="https://example.com/" + "a" * 1_900
+        )
+        path = f"subscriptions/{subscription['id']}/rotate-secret"
+        assert 429 in (
+            eve.send("POST", path, {"overlapSeconds": 0}, {"Idempotency-Key": f"{n}"})[0] for n in range(600)
+        )
+        assert eve.send("DELETE", f"subscriptions/{subscription['id']}")[0] == 204
+
+    def test_signal_with_start_counts_toward_the_quota(self):
+        eve = self.user("signaller", tenant="late")
+        start = {"workflow": "Tagged", "input": {"attributes": {}, "waits": True}, "signal": "other"}
+        eve.call("POST", "/v1/workflows/w/signal-with-start", start)
+        assert (
+            eve.send("POST", "/v1/workflows/w/signal-with-start", start | {"value": os.urandom(200_000).hex()})[0]
+            == 429
+        )
 
     def test_a_schedule_pauses_when_its_key_is_revoked(self):
         ada = self.user("scheduler", tenant="timed")

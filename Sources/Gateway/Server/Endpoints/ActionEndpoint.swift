@@ -44,7 +44,8 @@ struct ActionEndpoint: Sendable {
         context.audit?.note(["name": name, "signal": body.signal])
         try admission.check(name, input)
         try limits.check(largeInputSize: value.text.utf8.count)
-        try await admission.checkQuota(id, size: input.text.utf8.count, isSchedule: name == Schedule.name, calls)
+        try await admission.checkQuota(
+            id, size: input.text.utf8.count + value.text.utf8.count, isSchedule: name == Schedule.name, calls)
         var start = StartWorkflow(name, try await calls.offload(input: input, of: name, id: id))
         start.signal = DeliverSignal(body.signal, text: try await calls.cluster.blobs(of: id).offload(value))
         _ = try await calls.cluster.grain(WorkflowGrain.self, key: id).send(

@@ -239,20 +239,47 @@ struct RequestBodies: Sendable {
         var size = 0
         var values = 0
         var index = 0
-        var isInString = false
+        var place = TextPlace.outsideString
         while index < text.count {
             let byte = text[index]
-            if isInString, byte == UInt8(ascii: "\\") {
-                index += index + 1 < text.count && text[index + 1] == UInt8(ascii: "u") ? 5 : 1
-            } else if byte == UInt8(ascii: "\"") {
-                isInString.toggle()
-            } else if !isInString, byte == UInt8(ascii: ",") || byte == UInt8(ascii: "[") || byte == UInt8(ascii: "{") {
-                values += 1
+            let isEscape = place != .outsideString && byte == UInt8(ascii: "\\")
+            let escaped = isEscape && index + 1 < text.count ? text[index + 1] : nil
+            if byte == UInt8(ascii: "\"") {
+                place = place == .outsideString ? .startOfString : .outsideString
+            } else if place == .startOfString {
+                place = TextPlace(afterFirstByte: byte, escaped: escaped)
             }
-            if isInString || byte > UInt8(ascii: " ") { size += 1 }
-            index += 1
+            if place == .outsideString || place == .embeddedJSON {
+                let isEscapedComma = isEscape && text[(index + 1)...].starts(with: "u002".utf8)
+                if isEscapedComma || byte == UInt8(ascii: ",") || byte == UInt8(ascii: "[") || byte == UInt8(ascii: "{")
+                {
+                    values += 1
+                }
+            }
+            if place != .outsideString || byte > UInt8(ascii: " ") { size += 1 }
+            index += isEscape ? (escaped == UInt8(ascii: "u") ? 6 : 2) : 1
         }
         return (size, values)
+    }
+
+    /// The part of a JSON text that ``measure(_:)`` is reading.
+    private enum TextPlace {
+        case outsideString
+        /// A string that has had only white space or a byte order mark so far.
+        case startOfString
+        case plainText
+        /// A string that may be JSON itself. Inputs, signals and tool arguments can arrive in this form, and are parsed later.
+        case embeddedJSON
+
+        /// Classifies a string by its next byte, and by the byte after it if that is a backslash.
+        init(afterFirstByte byte: UInt8, escaped: UInt8?) {
+            switch escaped ?? byte {
+            case UInt8(ascii: "{"), UInt8(ascii: "["), UInt8(ascii: "\""): self = .embeddedJSON
+            case UInt8(ascii: "u") where escaped != nil: self = .embeddedJSON
+            case UInt8(ascii: " "), 0xEF, 0xBB, 0xBF: self = .startOfString
+            default: self = escaped == nil ? .plainText : .startOfString
+            }
+        }
     }
 
     private func tooLarge(_ size: Int, _ limit: Int) -> Problem {

@@ -8,8 +8,8 @@ package import OrchestraRecords
 package protocol ErasableGrain: BuiltInGrain {
     /// The values by which a deletion finds the grain, or `nil` if it has nothing to erase.
     var listing: GrainListing? { get }
-    /// Whether one grain can have the data of several users. The deletion of a user then visits all grains of the tenant,
-    /// and otherwise only those whose listing names the user as its owner.
+    /// Whether one grain can have the data of several users. The deletion of a user then visits all grains of the
+    /// tenant, and otherwise only those whose listing names the user as its owner.
     static var hasSeveralUsers: Bool { get }
 }
 

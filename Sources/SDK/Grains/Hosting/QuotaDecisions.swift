@@ -6,7 +6,7 @@ package struct QuotaDecisions: Sendable {
     package var refusals: [String: OrchestraError] = [:]
     /// The reason for each tenant whose workflows must be suspended.
     package var suspensions: [Tenant: String] = [:]
-    /// The tenants that have used so much that even a workflow which deletes data must not start.
+    /// The tenants that have also used up their allowance for workflows that delete data, and for stored replies.
     package var exhausted: Set<Tenant> = []
     /// The calls that fit within the quota. A rejection for their key applies only to later inputs.
     package var admittedCalls: Set<ObjectIdentifier> = []

@@ -12,6 +12,8 @@ package enum ApprovalLogEntry: Codable, Sendable {
     case decided(id: StepID, decision: PastDecision)
     /// The workflow has stopped waiting for the decision.
     case withdrawn(id: StepID)
+    /// A workflow with this id has had requests, whose entries were deleted with it.
+    case erased
 
     /// The number of entries in which resets, forks and transcripts look for decisions. A decision takes two.
     fileprivate static let latestCount = 1_000
@@ -127,6 +129,7 @@ package struct PendingApprovalFeed: Sendable {
                 switch entry {
                 case .opened(let id): unreported.insert(id)
                 case .decided(let id, _), .withdrawn(let id): unreported.remove(id)
+                case .erased: unreported = []
                 }
             }
             position += page.elements.count

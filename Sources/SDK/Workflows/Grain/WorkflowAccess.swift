@@ -99,6 +99,12 @@ struct WorkflowAccess: Sendable {
     mutating func recordInput(from sender: Caller) throws(OrchestraError) {
         let current = try Caller(encoded: encodedCaller ?? encodedOwner)
         guard sender.isRestricted, sender.ownerID != current.ownerID else { return }
-        encodedCaller = current.changing { $0.hasForeignInput = true }.encoded
+        try markForeignInput()
+    }
+
+    /// Records that another user's text has reached the workflow, here or in a child. See ``recordInput(from:)``.
+    mutating func markForeignInput() throws(OrchestraError) {
+        encodedCaller = try Caller(encoded: encodedCaller ?? encodedOwner).changing { $0.hasForeignInput = true }
+            .encoded
     }
 }

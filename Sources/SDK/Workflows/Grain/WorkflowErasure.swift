@@ -168,7 +168,7 @@ struct WorkflowErasure: Sendable {
 
     /// Prepares a tombstone for a new workflow.
     mutating func removeTombstone(_ turn: inout Turn) throws(OrchestraError) {
-        guard deletedAt != nil else { return }
+        guard !turn.isNew else { return }
         guard erasedCount == nil else {
             throw OrchestraError(
                 .conflict, "The workflow \"\(turn.key)\" is still being deleted.", nextStep: "Try again in a moment.")

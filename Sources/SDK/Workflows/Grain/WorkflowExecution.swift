@@ -67,6 +67,8 @@ struct WorkflowExecution: Sendable {
     }
 
     var isCancelled: Bool { cancelledAt != nil }
+    /// Whether the workflow's function has never run. The step count does not tell, because a reused id continues it.
+    var hasNotBegun: Bool { supervisor.version == 0 && firstEntry == 0 && continuations == 0 }
     /// Whether this execution has received an event. For a conversation, this means that it is answering a message.
     var hasEvents: Bool { eventCount > 0 }
 
@@ -331,7 +333,7 @@ struct WorkflowExecution: Sendable {
 
     /// Returns `false` for a delayed start that is due, but whose API key is no longer valid or cannot be checked now.
     private mutating func mayBegin(_ workflow: WorkflowInstance, turn: inout Turn) async throws -> Bool {
-        let isDelayedStart = workflow.startedAt > workflow.acceptedAt && continuations == 0 && steps.count == 0
+        let isDelayedStart = workflow.startedAt > workflow.acceptedAt && hasNotBegun
         guard isDelayedStart, workflow.startedAt <= turn.now, !isCancelled, let key = try workflow.access.owner().keyID
         else { return true }
         let isActive: Bool
@@ -374,7 +376,8 @@ struct WorkflowExecution: Sendable {
         workflow.recordCancellation(reason: reason)
         cancelledAt = turn.now
         try steps.abandon(reason: reason, in: workflow, turn: &turn)
-        guard turn.now >= workflow.startedAt else { return .cancelled }
+        let isWaitingForResume = hasNotBegun && supervisor.suspension != nil && supervisor.checkAt == nil
+        guard turn.now >= workflow.startedAt, !isWaitingForResume else { return .cancelled }
         // A suspended function can still compensate if it is able to resume within the grace period.
         let event = HistoryEvent.cancellation(at: turn.now.millisecondsSinceEpoch)
         return try await advance(&workflow, with: [event], turn: &turn, isCheck: supervisor.checkAt != nil)

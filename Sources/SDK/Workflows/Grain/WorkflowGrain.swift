@@ -22,6 +22,8 @@ public struct WorkflowGrain: Grain {
     static let retentionReminder = "retention"
     static let idleReminder = "idle"
     static let lifetimeReminder = "lifetime"
+    /// The time after the removal of a workflow for which the ids of its approval requests are not used again.
+    static let approvalIDRetention = Duration.days(30)
 
     // The components own the state. The grain routes each message to them, and `WorkflowLifecycle.swift` has the
     // transitions that involve both: starting, ending, restarting and deleting.
@@ -236,7 +238,11 @@ public struct WorkflowGrain: Grain {
             result = .failure(OrchestraError(kind.failureCode, error.message, causeCode: cause.rawValue))
         }
         var completion = StepCompletion(step.name, at: turn.now, result)
-        try workflow.access.addContributors(end.contributors ?? [], mayApprove: true)
+        // A schedule does not pass the result of one run to the next.
+        if workflow.name != Schedule.name {
+            try workflow.access.addContributors(end.contributors ?? [], mayApprove: true)
+            if end.hasForeignInput == true { try workflow.access.markForeignInput() }
+        }
         completion.carriesApproval = end.carriesApproval
         if end.carriesApproval == true { workflow.approvals.carriesApproval = true }
         try await deliver(completion, &turn)
@@ -254,7 +260,13 @@ public struct WorkflowGrain: Grain {
             throw try await submission.notPendingError(turn)
         }
         var decision = try await submission.checkedDecision(on: step, of: workflow, turn: &turn)
-        if decision.note != nil || decision.edited != nil { try workflow.access.recordInput(from: caller) }
+        if decision.note != nil || decision.edited != nil {
+            try workflow.access.recordInput(from: caller)
+            // Such a request, like the turn of a person in a team, asks for input instead of a second person's consent.
+            if try turn.request(of: step)?.approval?.rule == .requesterMayApprove {
+                try workflow.access.addRequester(caller)
+            }
+        }
         // An approver whose decision is too large gets an error, and the step keeps waiting.
         let completion = StepCompletion(step.name, at: turn.now, .success(try Payload(decision)))
         try await deliver(completion, &turn, rejectsOversized: true)
@@ -319,7 +331,7 @@ public struct WorkflowGrain: Grain {
     private var status: WorkflowSnapshot.Status {
         WorkflowSnapshot.Status(
             workflow.status, isSuspended: execution.supervisor.suspension != nil || execution.steps.pause != nil,
-            isScheduled: execution.steps.count == 0 && execution.supervisor.checkAt == workflow.startedAt)
+            isScheduled: execution.hasNotBegun && execution.supervisor.checkAt == workflow.startedAt)
     }
 
     private func approvals(_ context: QueryContext) -> ApprovalLookup {

@@ -186,7 +186,7 @@ extension WorkflowGrain {
     private mutating func discardFinishedRun(_ turn: inout Turn) throws {
         // Readers and workers cache the written entries of an id, so they must never be replaced.
         guard turn.count(of: DurableList<JSONDocument>.written) == 0 else { throw WorkflowGrain.idInUse(turn.key) }
-        turn.removeAll(from: .approvals)
+        // The approval log stays, so that a requester cannot remove the record of a decision.
         turn.removeAll(from: .journal)
         turn.cancelReminder(WorkflowGrain.retentionReminder)
         try turn.releaseBlobs()
@@ -228,6 +228,7 @@ extension WorkflowGrain {
             // The reason reaches the parent workflow, where it can steer a model.
             if workflow.parent != nil, turn.identity.authority == .user {
                 try workflow.access.addRequester(turn.identity)
+                try workflow.access.recordInput(from: turn.identity)
             }
             let end = try await execution.cancel(&workflow, reason: reason, turn: &turn)
             try conclude(end, &turn)
@@ -277,6 +278,7 @@ extension WorkflowGrain {
         if case .success = outcome, workflow.approvals.carriesApproval { end.carriesApproval = true }
         let contributors = try workflow.access.owner().fields.otherRequesters
         if !contributors.isEmpty { end.contributors = contributors }
+        if try workflow.access.identity().fields.hasForeignInput { end.hasForeignInput = true }
         try turn.tell(end, to: WorkflowGrain.type, key: parent.workflow)
     }
 
@@ -370,6 +372,15 @@ extension WorkflowGrain {
     }
 
     private mutating func becomeTombstone(_ turn: inout Turn) throws {
+        let acceptedAt = workflow.acceptedAt
+        let hadApprovals = turn.count(of: .approvals) > 0
+        try removeContents(&turn)
+        if hadApprovals { try turn.append(.erased, to: .approvals) }
+        workflow.acceptedAt = acceptedAt
+        workflow.erasure.markDeleted(at: turn.now)
+    }
+
+    private mutating func removeContents(_ turn: inout Turn) throws {
         try turn.releaseBlobs()
         turn.removeAll(from: .journal)
         turn.removeAll(from: DurableList<JSONDocument>.written)
@@ -381,10 +392,7 @@ extension WorkflowGrain {
         for reminder in reminders {
             turn.cancelReminder(reminder)
         }
-        let acceptedAt = workflow.acceptedAt
         vacate()
-        workflow.acceptedAt = acceptedAt
-        workflow.erasure.markDeleted(at: turn.now)
     }
 
     /// Handles the deletion of a parent, or of the grain that started this internal workflow.
@@ -400,12 +408,17 @@ extension WorkflowGrain {
     }
 
     /// Removes a workflow at the end of its retention.
-    func expire(_ turn: inout Turn) throws {
+    mutating func expire(_ turn: inout Turn) throws {
         if let parent = workflow.parent {
             try WorkflowErasure.moveDependents(to: parent.workflow, turn: &turn)
         }
-        try turn.releaseBlobs()
-        turn.deleteState()
+        guard turn.count(of: .approvals) > 0 else {
+            try turn.releaseBlobs()
+            return turn.deleteState()
+        }
+        // The step count stays for longer, so that a late decision cannot match a new request with the same id.
+        try removeContents(&turn)
+        try workflow.erasure.keepOnlyTombstone(for: WorkflowGrain.approvalIDRetention, &turn)
     }
 
     /// Removes a workflow that has received no signal for its idle retention time. The data in its dependents remains.

@@ -463,13 +463,19 @@ package struct GrainJob: Sendable {
 
     /// Rejects a command from a tenant that is over its storage quota, unless the command frees storage.
     private func checkQuota(after turn: Turn, _ changed: any Grain, _ input: TurnInput) throws {
-        guard let refusal = turn.quotaRefusal, case .call(let call) = input.source, !kind.isEssential(call.request)
-        else {
+        guard let refusal = turn.quotaRefusal, case .call(let call) = input.source else { return }
+        let quota = constants.calls?.quota
+        if quota?.admittedCalls.contains(ObjectIdentifier(call)) == true { return }
+        let hasAllowance = quota?.exhausted.contains(Tenant(owning: grain.key)) == false
+        if kind.isEssential(call.request) {
+            // The reply to a request id that the caller has chosen is stored for a day.
+            guard hasAllowance || GeneratedRequestID.end(of: call.request.requestID) != nil else { throw refusal }
             return
         }
-        if constants.calls?.quota.admittedCalls.contains(ObjectIdentifier(call)) == true { return }
-        if !isNew, kind.environment.options.creatingCommands.contains(call.request.method) { return }
-        if turn.outputs.freesStorage, constants.calls?.quota.exhausted.contains(Tenant(owning: grain.key)) == false {
+        if turn.outputs.freesStorage, hasAllowance { return }
+        if !isNew, kind.environment.options.creatingCommands.contains(call.request.method) {
+            // A repeated start writes nothing. One with a signal, or one that reuses an id, does.
+            guard turn.outputs.appended.isEmpty else { throw refusal }
             return
         }
         guard turn.outputs.outgoingBytes == 0 else { throw refusal }

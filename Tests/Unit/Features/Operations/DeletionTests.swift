@@ -25,6 +25,17 @@ private struct Tree: Workflow {
     }
 }
 
+private struct Asking: Workflow {
+    static let retention: Duration? = .minutes(1)
+    var details: String
+
+    func run(_ context: WorkflowContext) async throws -> Bool {
+        try await context.requestApproval(
+            "Allowed?", details: details, approvers: "lead", timeout: .days(60), step: "ask"
+        ).isApproved
+    }
+}
+
 private struct Brief: Workflow {
     static let retention: Duration? = .minutes(1)
 
@@ -81,7 +92,7 @@ func failure(of body: () async throws -> Any) async -> OrchestraError.Code? {
     init() async throws {
         cluster = try await TestCluster(
             Application(
-                workflows: [Tree.self, Brief.self, Patient.self, Relay.self],
+                workflows: [Tree.self, Asking.self, Brief.self, Patient.self, Relay.self],
                 agents: [
                     Agent("personal", instructions: "Help.", tools: [.tool(Pay.self)], memory: .user),
                     Agent("shared", instructions: "Help.", memory: .tenant),
@@ -169,6 +180,31 @@ func failure(of body: () async throws -> Any) async -> OrchestraError.Code? {
     @Test func aLargeInputCannotNameAPrivateAgent() async throws {
         let large = Conversation(with: "private", input: String(repeating: "a", count: 1 << 20))
         #expect(await failure { try await ada.start(large) } == .notFound)
+    }
+
+    @Test(arguments: [false, true])
+    func aLateDecisionDoesNotApproveANewWorkflowWithTheSameID(isDeleted: Bool) async throws {
+        let first = try await ada.start(Asking(details: "100"), id: "ask")
+        try await cluster.advance(by: .seconds(1))
+        let stale = try #require(await cluster.client.pendingApprovals().requests.first)
+        if isDeleted { try await delete("ask") } else { try await first.cancel() }
+        try await cluster.advance(by: .days(1))
+        #expect(try await ids == [])
+
+        let second = try await ada.start(Asking(details: "1000000"), id: "ask")
+        try await cluster.advance(by: .seconds(1))
+        #expect(await failure { try await cluster.client.submitApproval(stale, Approval(isApproved: true)) } != nil)
+        // The end of the old id's retention must not remove the new workflow.
+        try await cluster.advance(by: .days(40))
+        #expect(try await second.status().status == .running)
+    }
+
+    @Test func replacingAFinishedRunKeepsItsDecisions() async throws {
+        let first = try await ada.start(Asking(details: "100"), id: "ask")
+        try await cluster.client.workflow(Asking.self, id: first.id).submitApproval("ask", Approval(isApproved: true))
+        _ = try await first.result()
+        let second = try await ada.signalWithStart(Asking(details: "harmless"), id: "ask", signal: "go", "")
+        #expect(try await second.decisions().map(\.details) == ["100"])
     }
 
     @Test func deletingAChildFailsItsParentsStep() async throws {
