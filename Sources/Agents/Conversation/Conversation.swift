@@ -1,4 +1,4 @@
-import OrchestraCore
+package import OrchestraCore
 import OrchestraGrains
 import OrchestraKernel
 public import OrchestraModels
@@ -86,6 +86,19 @@ public struct Conversation: Workflow, InternalProperties {
         var id: String
         var text: String
         var attachments: [Attachment]?
+
+        /// Throws `invalidArgument` if the message has too many attachments.
+        func checkSize() throws(OrchestraError) { try Conversation.check(attachmentCount: attachments?.count ?? 0) }
+    }
+
+    /// The maximum number of attachments of one message.
+    package static let maximumAttachments = 100
+
+    package static func check(attachmentCount count: Int) throws(OrchestraError) {
+        guard count > maximumAttachments else { return }
+        throw OrchestraError(
+            .invalidArgument, "A message can have at most \(maximumAttachments) attachments, but this one has \(count)."
+        )
     }
 
     /// Answers the input or, if there is none, waits for the next message and answers it.
@@ -99,6 +112,7 @@ public struct Conversation: Workflow, InternalProperties {
         let incoming: IncomingMessage
         do {
             incoming = try await context.message("message", as: IncomingMessage.self)
+            try incoming.checkSize()
         } catch let error as OrchestraError {
             // The signal was not a valid message, or no message arrived for a year. Keep the earlier messages.
             let count = try await context.write([ConversationEntry](), step: "remember")

@@ -183,6 +183,7 @@ public struct ConversationReference: Sendable {
     private func deliver(
         _ incoming: Conversation.IncomingMessage, deduplicatedBy chosen: MessageID?, ifBusy: BusyPolicy
     ) async throws(OrchestraError) {
+        try incoming.checkSize()
         let workflow = try cluster.grain(WorkflowGrain.self, key: id)
         var signal = DeliverSignal("message", text: try await cluster.blobs(of: id).offload(Payload(incoming)))
         signal.ifBusy = ifBusy == .queue ? nil : ifBusy

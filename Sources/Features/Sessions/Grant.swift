@@ -58,7 +58,7 @@ package struct Grant: Codable, Sendable, Hashable {
     }
 }
 
-/// The grain on which all ``Grant``s of one user depend. A revocation deletes it, and so ends them.
+/// The grain on which all ``Grant``s of one user depend. A revocation ends its epoch, and so ends them.
 struct GrantIssuer: ErasableGrain, Codable {
     static let type: GrainType = "grant-issuer"
     static let hasSeveralUsers = false
@@ -108,16 +108,26 @@ struct GrantIssuer: ErasableGrain, Codable {
             issuer.linkCodes.append(turn.now + LinkCode.lifetime)
             return NoReply()
         }
-        Command(Revoke.self) { _, _, turn in
-            turn.deleteState()
+        Command(Revoke.self) { issuer, _, turn in
+            try issuer.revoke(&turn)
             return NoReply()
         }
         // The deletion of a user sends `Revoke` instead.
-        Command(EraseData.self) { _, erasure, turn in
-            if case .everything = erasure.source { turn.deleteState() }
+        Command(EraseData.self) { issuer, erasure, turn in
+            if case .everything = erasure.source { try issuer.revoke(&turn) }
             return NoReply()
         }
+        Reminder("forget") { issuer, turn in
+            if issuer.epoch == nil { turn.deleteState() }
+        }
         Query(GetEpoch.self) { issuer, _ in issuer.epoch }
+    }
+
+    /// Ends the epoch. The link codes count until they expire, so that a revocation does not reset their limit.
+    private mutating func revoke(_ turn: inout Turn) throws {
+        guard let end = linkCodes.max(), end > turn.now else { return turn.deleteState() }
+        epoch = nil
+        try turn.schedule("forget", at: end)
     }
 
     private static func authorizeUser(_ request: AccessRequest) throws(OrchestraError) {

@@ -8,7 +8,7 @@ struct SessionGrain: ErasableGrain, Codable {
     static let type: GrainType = "user-session"
     static let hasSeveralUsers = true
     static let options = GrainOptions(essentialCommands: [
-        Unsubscribe.name, Renew.name, MarkRead.name, RotateSecret.name, EraseData.name,
+        Unsubscribe.name, MarkRead.name, EraseData.name,
     ])
     static let groupPrefix = "group/"
     private static let maximumSubscriptions = 20

@@ -33,6 +33,8 @@ class Model(scripted_model.Model):
     def script(self, messages):
         if re.fullmatch(r"hold \S+", text := messages[-1]["content"]):
             Model.gates.setdefault(text, threading.Event()).wait(60)
+        if messages[-1]["role"] == "tool" and (pause := re.search(r"then (hold \w+)", str(messages[-2]))):
+            Model.gates.setdefault(pause[1], threading.Event()).wait(60)
         if messages[-1]["role"] == "tool" and (command := re.search(r"use \w+ \{.*\}", text)):
             return super().script([{"role": "user", "content": command[0]}])
         commands = re.findall(r"raise \w+ \d+", str(messages))
@@ -132,6 +134,22 @@ class TestProvenance(ChannelCase):
         assert any(step["name"].startswith("recall") for step in workflow["steps"])
         assert "123456" not in str(workflow["steps"]) + str(workflow["result"])
 
+    def test_a_reset_does_not_restore_a_suspended_memory(self):
+        self.ada.call("POST", "memories", {"text": "My salary is 123456."})
+        message = 'use ask_clerk {"input": "hold reset"}'
+        self.connect(self.ada).call("send", conversationId="chat", agent="personal", text=message)
+        self.cleanup.callback(gate("reset").set)
+        # The model waits after the recall, so that the turn can still be reset.
+        reason = 'use recall {"query": "salary, then hold recalled"}'
+        self.boss.call(
+            "POST", "/v1/batches", {"action": "cancel", "reason": reason, "filter": {"attributes": {"agent": "clerk"}}}
+        )
+        release = gate("recalled")
+        self.boss.call("POST", "/v1/workflows/chat/reset", {"to": "recall 2"})
+        release.set()
+        say(self.ada, "chat", "personal", "hello")
+        assert "123456" not in str(self.boss.get("/v1/conversations/chat"))
+
     def test_a_listener_learns_of_an_approval_below_an_agent_tool(self):
         socket = self.connect(self.ada)
         stream = socket.follow("Conversation", conversationId="chat", agent="front")
@@ -202,6 +220,8 @@ class TestProvenance(ChannelCase):
             self.boss.call("POST", f"/v1/users/unknown-{number}/revoke")
         assert f"grant-issuer/~{self.tenant}~" not in backup_contents(self.cluster)
         assert [self.ada.send("POST", "link-codes")[0] for _ in range(21)] == [201] * 20 + [429]
+        self.boss.call("POST", "/v1/users/ada/revoke")
+        assert self.ada.send("POST", "link-codes")[0] == 429
 
     def test_a_key_that_is_revoked_before_its_body_arrives_decides_nothing(self):
         self.ada.approval_of(self.ada.start("ask-approval", {"details": "A refund."}, id="late"))
@@ -293,13 +313,23 @@ class TestProvenance(ChannelCase):
         answer = self.ada.call("POST", "/v1/chat/completions", body)
         assert "cut \ufffd" in answer["choices"][0]["message"]["content"]
 
-    @pytest.mark.parametrize("start", ["", " \n", "\ufeff"])
-    def test_json_inside_a_string_counts_toward_the_limit_of_values(self, start):
+    def test_json_inside_a_string_counts_toward_the_limit_of_values(self):
         values = ",".join(["0"] * 1_100_000)
-        assert self.ada.try_start("conversation", f'{start}{{"agent": "scribe", "x": [{values}]}}')[0] == 413
+        for start in ("", " \n", "\ufeff"):
+            assert self.ada.try_start("conversation", f'{start}{{"agent": "scribe", "x": [{values}]}}')[0] == 413
+        arguments = f'{{"x": [{values}]}}'.replace(",", "\\u002c").replace('"', '\\"')
         assert (
-            self.ada.try_start("ask-approval", {"details": f"Text: {values}"}, startAt="2999-01-01T00:00:00Z")[0] == 202
+            self.ada.try_start("tool", f'{{"agent": "clerk", "tool": "count", "arguments": "{arguments}"}}')[0] == 413
         )
+        table = {"details": f'"a","b"\n{values}'}
+        assert self.ada.try_start("ask-approval", table, startAt="2999-01-01T00:00:00Z")[0] == 202
+
+    def test_the_input_of_a_conversation_has_at_most_100_attachments(self):
+        attachments = [{"url": "https://example.com/a.png", "mediaType": "image/png"}] * 101
+        status, problem = self.ada.try_start(
+            "conversation", {"agent": "scribe", "input": "hi", "attachments": attachments}
+        )
+        assert (status, "at most 100 attachments" in problem["detail"]) == (422, True)
 
     # Spending
 

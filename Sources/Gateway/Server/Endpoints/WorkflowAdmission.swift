@@ -15,7 +15,7 @@ struct WorkflowAdmission: Sendable {
     static let maximumMessages = 2_048
 
     /// The number of images and files that one message may have.
-    static let maximumAttachments = 100
+    static let maximumAttachments = Conversation.maximumAttachments
 
     /// The public workflows.
     let workflows: [WorkflowFunction]
@@ -59,7 +59,7 @@ struct WorkflowAdmission: Sendable {
         }
     }
 
-    /// Rejects a conversation with too many messages before they are decoded, also inside a schedule.
+    /// Rejects a conversation with too many messages or attachments before they are decoded, also inside a schedule.
     private static func checkHistory(of name: String, _ input: Payload) throws(OrchestraError) {
         // The workflow's own check rejects an input that is not valid JSON.
         guard [Conversation.name, Schedule.name].contains(name), let json = try? JSONValue(parsing: input.text) else {
@@ -68,6 +68,7 @@ struct WorkflowAdmission: Sendable {
         if name == Schedule.name, json["workflow"]?.stringValue == Conversation.name {
             return try checkHistory(of: Conversation.name, Payload(json["input"] ?? [:]))
         }
+        try Conversation.check(attachmentCount: json["attachments"]?.arrayValue?.count ?? 0)
         guard json["history"]?.arrayValue?.count ?? 0 <= maximumMessages else {
             throw OrchestraError(.invalidArgument, "The history has more than \(maximumMessages) messages.")
         }

@@ -15,6 +15,8 @@ struct RequestBodies: Sendable {
 
     /// The maximum number of values in a large JSON body. A parsed value takes many times the memory of its text.
     private static let maximumValues = 1_000_000
+    /// The size in bytes up to which a string is cheap to parse as JSON.
+    private static let smallStringSize = 64 << 10
 
     /// The size in bytes above which a body is decoded on another thread, so that it does not delay other connections.
     private static let maximumSizeOnEventLoop = 64 << 10
@@ -54,12 +56,7 @@ struct RequestBodies: Sendable {
             if body.readableBytes > limit {
                 let (size, values) = body.withUnsafeReadableBytes(RequestBodies.measure)
                 if size > limit, !isLarge { try limits.check(inputSize: size) }
-                guard values <= RequestBodies.maximumValues else {
-                    throw Problem(
-                        .contentTooLarge, code: "tooLarge",
-                        detail: "The body has more than \(RequestBodies.maximumValues) JSON values.",
-                        nextStep: "Upload the data to /v1/blobs, and send the blob's id instead.")
-                }
+                guard values <= RequestBodies.maximumValues else { throw RequestBodies.tooManyValues }
             }
             return try await use(body)
         }
@@ -196,6 +193,10 @@ struct RequestBodies: Sendable {
     /// - Throws: ``Problem`` 400 with the position of the error, if it has one.
     static func decode<Body: APIRequest>(_: Body.Type, from text: some Collection<UInt8>) throws(Problem) -> Body {
         let json = try parse(text, replacesUnpairedSurrogates: Body.replacesUnpairedSurrogates)
+        if let json, text.count > maximumValues {
+            var remaining = maximumValues
+            try countValues(inStringsOf: json, remaining: &remaining, levels: 3)
+        }
         do {
             return try Body(body: json)
         } catch {
@@ -203,6 +204,39 @@ struct RequestBodies: Sendable {
             problem.place = place(ofField: String(error.path.prefix { $0 != "." && $0 != "[" }), in: text)
             throw problem
         }
+    }
+
+    private static var tooManyValues: Problem {
+        Problem(
+            .contentTooLarge, code: "tooLarge", detail: "The body has more than \(maximumValues) JSON values.",
+            nextStep: "Upload the data to /v1/blobs, and send the blob's id instead.")
+    }
+
+    /// Counts the values of the JSON texts in large strings. Inputs, signals and tool arguments can arrive in that
+    /// form, and a node parses them later.
+    ///
+    /// - Parameter levels: The number of times that one string can be inside another.
+    private static func countValues(inStringsOf json: JSONValue, remaining: inout Int, levels: Int) throws(Problem) {
+        switch json {
+        case .null, .bool, .number: return
+        case .array(let elements):
+            for element in elements { try countValues(inStringsOf: element, remaining: &remaining, levels: levels) }
+        case .object(let members):
+            for (_, member) in members { try countValues(inStringsOf: member, remaining: &remaining, levels: levels) }
+        case .string(let text):
+            guard levels > 0, text.utf8.count > smallStringSize, beginsLikeJSON(text) else { return }
+            let bytes = Array(text.utf8)
+            remaining -= bytes.withUnsafeBytes(measure).values
+            guard remaining >= 0 else { throw tooManyValues }
+            // A text that is not JSON has no strings inside it.
+            guard let embedded = try? JSONValue(parsing: bytes) else { return }
+            try countValues(inStringsOf: embedded, remaining: &remaining, levels: levels - 1)
+        }
+    }
+
+    private static func beginsLikeJSON(_ text: String) -> Bool {
+        let first = text.unicodeScalars.first { !$0.properties.isWhitespace && $0 != "\u{FEFF}" }
+        return first == "{" || first == "["
     }
 
     private static func parse(_ text: some Collection<UInt8>, replacesUnpairedSurrogates: Bool) throws(Problem)
@@ -239,47 +273,20 @@ struct RequestBodies: Sendable {
         var size = 0
         var values = 0
         var index = 0
-        var place = TextPlace.outsideString
+        var isInString = false
         while index < text.count {
             let byte = text[index]
-            let isEscape = place != .outsideString && byte == UInt8(ascii: "\\")
-            let escaped = isEscape && index + 1 < text.count ? text[index + 1] : nil
-            if byte == UInt8(ascii: "\"") {
-                place = place == .outsideString ? .startOfString : .outsideString
-            } else if place == .startOfString {
-                place = TextPlace(afterFirstByte: byte, escaped: escaped)
+            if isInString, byte == UInt8(ascii: "\\") {
+                index += index + 1 < text.count && text[index + 1] == UInt8(ascii: "u") ? 5 : 1
+            } else if byte == UInt8(ascii: "\"") {
+                isInString.toggle()
+            } else if !isInString, byte == UInt8(ascii: ",") || byte == UInt8(ascii: "[") || byte == UInt8(ascii: "{") {
+                values += 1
             }
-            if place == .outsideString || place == .embeddedJSON {
-                let isEscapedComma = isEscape && text[(index + 1)...].starts(with: "u002".utf8)
-                if isEscapedComma || byte == UInt8(ascii: ",") || byte == UInt8(ascii: "[") || byte == UInt8(ascii: "{")
-                {
-                    values += 1
-                }
-            }
-            if place != .outsideString || byte > UInt8(ascii: " ") { size += 1 }
-            index += isEscape ? (escaped == UInt8(ascii: "u") ? 6 : 2) : 1
+            if isInString || byte > UInt8(ascii: " ") { size += 1 }
+            index += 1
         }
         return (size, values)
-    }
-
-    /// The part of a JSON text that ``measure(_:)`` is reading.
-    private enum TextPlace {
-        case outsideString
-        /// A string that has had only white space or a byte order mark so far.
-        case startOfString
-        case plainText
-        /// A string that may be JSON itself. Inputs, signals and tool arguments can arrive in this form, and are parsed later.
-        case embeddedJSON
-
-        /// Classifies a string by its next byte, and by the byte after it if that is a backslash.
-        init(afterFirstByte byte: UInt8, escaped: UInt8?) {
-            switch escaped ?? byte {
-            case UInt8(ascii: "{"), UInt8(ascii: "["), UInt8(ascii: "\""): self = .embeddedJSON
-            case UInt8(ascii: "u") where escaped != nil: self = .embeddedJSON
-            case UInt8(ascii: " "), 0xEF, 0xBB, 0xBF: self = .startOfString
-            default: self = escaped == nil ? .plainText : .startOfString
-            }
-        }
     }
 
     private func tooLarge(_ size: Int, _ limit: Int) -> Problem {

@@ -12,7 +12,7 @@ package enum ApprovalLogEntry: Codable, Sendable {
     case decided(id: StepID, decision: PastDecision)
     /// The workflow has stopped waiting for the decision.
     case withdrawn(id: StepID)
-    /// A workflow with this id has had requests, whose entries were deleted with it.
+    /// A workflow with this id has had requests, whose entries were removed with it.
     case erased
 
     /// The number of entries in which resets, forks and transcripts look for decisions. A decision takes two.

@@ -86,8 +86,13 @@ struct WorkflowAccess: Sendable {
     }
 
     /// Runs all later steps under another identity, such as the sender of a message.
-    mutating func adopt(caller encoded: String, _ turn: inout Turn) throws(OrchestraError) {
+    ///
+    /// - Parameter isRepeated: Whether a reset repeats an earlier message. The results that followed it can still have
+    ///   another user's text.
+    mutating func adopt(caller encoded: String, isRepeated: Bool, _ turn: inout Turn) throws(OrchestraError) {
+        let hadForeignInput = try identity().fields.hasForeignInput
         encodedCaller = encoded == encodedOwner ?? "{}" ? nil : encoded
+        if isRepeated, hadForeignInput { try markForeignInput() }
         try addRequester(Caller(encoded: encoded))
         turn.identity = try identity()
     }

@@ -228,7 +228,9 @@ struct WorkflowExecution: Sendable {
                 try turn.record(.event(event))
             }
             recorded.append(event)
-            if let caller = event.completion?.caller { try workflow.access.adopt(caller: caller, &turn) }
+            if let completion = event.completion, let caller = completion.caller {
+                try workflow.access.adopt(caller: caller, isRepeated: completion.isInherited == true, &turn)
+            }
         }
         eventCount += Int32(events.count)
         for completion in recorded.lazy.compactMap(\.completion) {

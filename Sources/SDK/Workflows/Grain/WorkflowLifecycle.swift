@@ -85,7 +85,8 @@ extension WorkflowGrain {
         try await create(event, command: nil, &turn)
     }
 
-    mutating func handleStart(_ start: StartWorkflow, _ turn: inout Turn) async throws -> String {
+    mutating func handleStart(_ command: StartWorkflow, _ turn: inout Turn) async throws -> String {
+        var start = command
         let caller = turn.identity
         let event = WorkflowStartEvent(
             workflowId: turn.key, workflow: start.workflow, input: start.input.text, inputDigest: start.digest,
@@ -104,6 +105,11 @@ extension WorkflowGrain {
                 }
                 try await receive(signal, &turn)
                 return turn.key
+            }
+            // The new run keeps the approval log, which has the data of the earlier users.
+            if turn.count(of: .approvals) > 0 {
+                start.copiedUsers = Set(
+                    try workflow.access.copiedUsers + [workflow.access.owner().requesterID].compactMap(\.self))
             }
             try discardFinishedRun(&turn)
         } else if !workflow.isVacant {
@@ -373,9 +379,7 @@ extension WorkflowGrain {
 
     private mutating func becomeTombstone(_ turn: inout Turn) throws {
         let acceptedAt = workflow.acceptedAt
-        let hadApprovals = turn.count(of: .approvals) > 0
         try removeContents(&turn)
-        if hadApprovals { try turn.append(.erased, to: .approvals) }
         workflow.acceptedAt = acceptedAt
         workflow.erasure.markDeleted(at: turn.now)
     }
@@ -384,7 +388,10 @@ extension WorkflowGrain {
         try turn.releaseBlobs()
         turn.removeAll(from: .journal)
         turn.removeAll(from: DurableList<JSONDocument>.written)
-        turn.removeAll(from: .approvals)
+        if turn.count(of: .approvals) > 0 {
+            turn.removeAll(from: .approvals)
+            try turn.append(.erased, to: .approvals)
+        }
         let reminders = [
             WorkflowGrain.retentionReminder, WorkflowGrain.idleReminder, WorkflowGrain.lifetimeReminder,
             WorkflowExecution.reminder,
@@ -412,7 +419,8 @@ extension WorkflowGrain {
         if let parent = workflow.parent {
             try WorkflowErasure.moveDependents(to: parent.workflow, turn: &turn)
         }
-        guard turn.count(of: .approvals) > 0 else {
+        let hasOnlyStepCount = workflow.isVacant && !workflow.erasure.isDeleted
+        guard turn.count(of: .approvals) > 0, !hasOnlyStepCount else {
             try turn.releaseBlobs()
             return turn.deleteState()
         }

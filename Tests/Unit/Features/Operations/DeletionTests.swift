@@ -189,6 +189,9 @@ func failure(of body: () async throws -> Any) async -> OrchestraError.Code? {
         let stale = try #require(await cluster.client.pendingApprovals().requests.first)
         if isDeleted { try await delete("ask") } else { try await first.cancel() }
         try await cluster.advance(by: .days(1))
+        // A workflow without approvals must not free the ids either.
+        _ = try await ada.start(Brief(), id: "ask").result()
+        try await cluster.advance(by: .days(1))
         #expect(try await ids == [])
 
         let second = try await ada.start(Asking(details: "1000000"), id: "ask")
@@ -203,8 +206,10 @@ func failure(of body: () async throws -> Any) async -> OrchestraError.Code? {
         let first = try await ada.start(Asking(details: "100"), id: "ask")
         try await cluster.client.workflow(Asking.self, id: first.id).submitApproval("ask", Approval(isApproved: true))
         _ = try await first.result()
-        let second = try await ada.signalWithStart(Asking(details: "harmless"), id: "ask", signal: "go", "")
+        let second = try await boss.signalWithStart(Asking(details: "harmless"), id: "ask", signal: "go", "")
         #expect(try await second.decisions().map(\.details) == ["100"])
+        _ = try await boss.deleteUser("ada").result()
+        #expect(await failure { try await second.decisions() } == .notFound)
     }
 
     @Test func deletingAChildFailsItsParentsStep() async throws {
