@@ -106,8 +106,8 @@ final class AvroCValue {
         var branch = avro_value_t()
         cavro_set_branch(&field, 1, &branch)
         cavro_set_string(&branch, event.traceParent, (event.traceParent?.utf8.count ?? 0) + 1)
-        // `parent`, `startAt` and `caller` are null. avro-c cannot write a union until a branch is selected.
-        for index in [8, 9, 10] {
+        // These optional fields are null. avro-c cannot write a union until a branch is selected.
+        for index in [8, 9, 10, 13] {
             cavro_get_by_index(&value, index, &field, nil)
             cavro_set_branch(&field, 0, &branch)
         }
