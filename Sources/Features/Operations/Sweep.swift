@@ -135,7 +135,8 @@ package enum Sweep: Codable, Sendable {
             _ = try await workflow.send(ResetWorkflow(to: step), timeout: timeout, requestID: requestID)
         case .signal(let name, let value):
             _ = try await workflow.send(
-                DeliverSignal(name, text: Payload(value)), timeout: timeout, requestID: requestID)
+                DeliverSignal(name, text: cluster.blobs(of: key).offload(Payload(value))), timeout: timeout,
+                requestID: requestID)
         case .delete:
             do throws(OrchestraError) {
                 _ = try await workflow.send(DeleteWorkflow(), timeout: timeout)

@@ -85,6 +85,15 @@ class TestProvenance(ChannelCase):
         report = self.boss.finish(batch["workflowId"])["result"]["output"]
         assert (report["applied"], report["skipped"]) == (0, 1)
 
+    def test_a_batch_signal_cannot_name_a_blob(self):
+        blob = self.boss.call("POST", "/v1/blobs", "contents")["id"]
+        id = self.ada.start("Tagged", {"attributes": {}, "waits": True})
+        eventually("the workflow waits", lambda: self.ada.get(f"/v1/workflows/{id}")["steps"])
+        self.boss.call(
+            "POST", "/v1/batches", {"action": "signal", "signal": "go", "value": {"$blob": blob}, "filter": {}}
+        )
+        assert "contents" not in str(self.ada.finish(id)["result"])
+
     def test_a_batch_filter_is_bounded(self):
         assert self.boss.send("POST", "/v1/batches", {"action": "cancel", "filter": {"workflow": "a" * 201}})[0] == 400
 

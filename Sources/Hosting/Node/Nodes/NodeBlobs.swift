@@ -27,10 +27,9 @@ extension ResolvedConfiguration {
         return SiloBlobs(
             gracePeriod: min(
                 self[ConfigurationKeys.blobsGracePeriod],
-                (optional(ConfigurationKeys.purgeTime) ?? Topics.defaultPurgeTime) / 6)
-        ) {
-            quotas.byName[$0] ?? quotas.standard ?? 10 << 30
-        }
+                (optional(ConfigurationKeys.purgeTime) ?? Topics.defaultPurgeTime) / 6),
+            quota: { quotas.byName[$0] ?? quotas.standard ?? 10 << 30 },
+            memoryLimit: 3 * self[ConfigurationKeys.siloStateBytes])
     }
 }
 

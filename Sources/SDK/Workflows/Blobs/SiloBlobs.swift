@@ -13,6 +13,7 @@ package final class SiloBlobs: Sendable {
     let gracePeriod: Duration
     /// Returns the maximum total size of a tenant's blobs, in bytes.
     let quota: @Sendable (_ tenant: String) -> Int
+    let loadedValues: LoadedValueBudget
     private let client = Mutex<OrchestraClient?>(nil)
     private let pending = Atomic(0)
     private let onIdle: @Sendable () -> Void
@@ -20,11 +21,16 @@ package final class SiloBlobs: Sendable {
     private let deletions = AsyncStream.makeStream(
         of: (objectKey: String, record: String).self, bufferingPolicy: .bufferingOldest(10_000))
 
-    /// Creates a silo's access to blobs. `onIdle` is called whenever ``isIdle`` becomes `true`.
+    /// Creates a silo's access to blobs.
+    ///
+    /// - Parameters:
+    ///   - memoryLimit: The total size of the values that workflow functions can have loaded, in bytes.
+    ///   - onIdle: Is called whenever ``isIdle`` becomes `true`.
     package init(
         gracePeriod: Duration = .days(1), quota: @escaping @Sendable (String) -> Int = { _ in .max },
-        onIdle: @escaping @Sendable () -> Void = {}
+        memoryLimit: Int = .max, onIdle: @escaping @Sendable () -> Void = {}
     ) {
+        loadedValues = LoadedValueBudget(limit: memoryLimit)
         self.gracePeriod = gracePeriod
         self.quota = quota
         self.onIdle = onIdle
@@ -116,8 +122,17 @@ extension WorkflowContext {
 
     /// Returns the text that a reference stands for. Any other text is returned unchanged.
     package func resolve(_ text: String) throws -> String {
-        guard BlobReference(text) != nil else { return text }
-        return try run.transfer(for: id) { blobs throws(OrchestraError) in try await blobs.resolve(text) }
+        guard let reference = BlobReference(text) else { return text }
+        return try run.transfer(for: id) { [account = run.loadedValues] blobs throws(OrchestraError) in
+            let size = try await blobs.info(of: reference.id).size
+            try account.reserve(size)
+            do throws(OrchestraError) {
+                return try await blobs.resolve(text)
+            } catch {
+                account.release(size)
+                throw error
+            }
+        }
     }
 
     func resolve(_ payload: Payload) throws -> Payload {

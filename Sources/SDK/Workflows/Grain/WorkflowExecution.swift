@@ -196,7 +196,11 @@ struct WorkflowExecution: Sendable {
                 if !hasMore { settledEvents = eventCount + 1 }
                 if results.isEmpty, !hasMore {
                     supervisor.checkAt = nil
-                    guard let (signal, request) = try inbox.takeNext(for: steps.pending, turn: turn) else { return nil }
+                    guard let (signal, request) = try inbox.takeNext(for: steps.pending, turn: turn) else {
+                        // The next event then replays the function, which loads its values again.
+                        if !run.loadedValues.mayStayWhileWaiting { supervisor.evictRun() }
+                        return nil
+                    }
                     try workflow.access.recordSignal(from: Caller(encoded: signal.caller))
                     turn.identity = try workflow.access.identity()
                     results = [.completion(StepCompletion(signal, for: request, at: turn.now))]

@@ -29,6 +29,7 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
 
     let environment: WorkflowEnvironment
     let mailbox = RunMailbox()
+    let loadedValues: LoadedValueBudget.Account
     /// The threads that run the function. Without them, it runs on the thread of the turn.
     private let threads: WorkflowThreads?
     let watchdog: WorkflowWatchdog
@@ -75,6 +76,8 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
         self.validator = validator
         self.threads = threads
         self.watchdog = watchdog
+        loadedValues = LoadedValueBudget.Account(
+            in: environment.blobs.loadedValues, tenant: Tenant(owning: environment.id))
         now = startedAt
         random = fnv1a64(environment.id.utf8, seed: UInt64(truncatingIfNeeded: seed))
     }
@@ -181,6 +184,7 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     private func keepsThread() -> Bool {
         if !isStopped, !hasEnded, let result {
             task = nil
+            loadedValues.close()
             hasEnded = true
             mailbox.end(with: result)
         }
@@ -240,6 +244,7 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
         commands = []
         cancelled = []
         validator.discard()
+        loadedValues.close()
         mailbox.stop(in: state)
         failPendingSteps(with: RunEvicted())
         if cancelsTask { task?.cancel() }

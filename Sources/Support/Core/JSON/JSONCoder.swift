@@ -48,6 +48,11 @@ enum JSONCoder {
 
     /// Decodes a value. Throws the same errors as `JSONDecoder`.
     static func decode<Value: Decodable>(_ type: Value.Type, from text: Bytes) throws -> Value {
+        // Foundation would read such a text as UTF-16 or UTF-32, which the gateway's limits do not recognize as JSON.
+        guard !text.prefix(4).contains(0), !text.starts(with: [0xFE, 0xFF]), !text.starts(with: [0xFF, 0xFE]) else {
+            throw DecodingError.dataCorrupted(
+                DecodingError.Context(codingPath: [], debugDescription: "The text is not UTF-8."))
+        }
         guard text.count >= largeTextSize else { return try decoder.decode(type, from: Data(text)) }
         let decoder = makeDecoder()
         decoder.userInfo[SourceDocument.key] = SourceDocument(text)

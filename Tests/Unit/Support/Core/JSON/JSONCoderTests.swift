@@ -25,6 +25,11 @@ import Testing
         #expect(throws: DecodingError.self) { try JSONCoder.decode(JSONValue.self, from: Bytes(text.utf8)) }
     }
 
+    @Test func textInUTF16IsRejected() {
+        let text = Bytes("[1]".utf8.flatMap { [0, $0] })
+        #expect(throws: DecodingError.self) { try JSONCoder.decode([Int].self, from: text) }
+    }
+
     private struct Everything: Codable, Equatable {
         enum Choice: Codable, Equatable {
             case none

@@ -1,0 +1,34 @@
+import OrchestraCore
+import Testing
+
+@testable import OrchestraWorkflows
+
+@Suite struct LoadedValueBudgetTests {
+    private let budget = LoadedValueBudget(limit: 400)
+
+    private func account(_ tenant: String) throws -> LoadedValueBudget.Account {
+        LoadedValueBudget.Account(in: budget, tenant: try #require(Tenant(tenant)))
+    }
+
+    @Test func aTenantWaitsAtItsShareAndOthersDoNot() throws {
+        let first = try account("evil")
+        let second = try account("evil")
+        try first.reserve(150)
+        #expect(#expect(throws: OrchestraError.self) { try second.reserve(150) }?.code == .overloaded)
+        try account("acme").reserve(150)
+        first.close()
+        try second.reserve(150)
+    }
+
+    @Test func waitingRunsLeaveRoomForAnyOneValue() throws {
+        let waiting = try account("acme")
+        try waiting.reserve(100)
+        #expect(waiting.mayStayWhileWaiting)
+        let large = try account("acme")
+        try large.reserve(1_000)
+        try large.reserve(1_000)
+        #expect(!large.mayStayWhileWaiting)
+        large.close()
+        #expect(waiting.mayStayWhileWaiting)
+    }
+}
