@@ -15,7 +15,6 @@ extension OrchestraClient {
     ///   attachment refers to a blob that does not exist.
     public func upload(_ attachment: Attachment) async throws(OrchestraError) -> Attachment {
         try await blobs.store(attachment, owner: caller.ownerID)
-
     }
 
     /// Returns the contents of a blob of the client's tenant.

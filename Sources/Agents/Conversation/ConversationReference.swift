@@ -236,7 +236,7 @@ extension OrchestraClient {
     ///   - conversation: A conversation that has an input.
     ///   - id: The workflow's id. A second call with the same id and input receives the same answer.
     ///   - time: The maximum time to wait.
-    ///   - lifetime: The time after which the conversation is deleted, or `nil` to keep it.
+    ///   - lifetime: The time after which the conversation is discarded, or `nil` to keep it.
     ///   - includesReasoning: Whether events include the model's reasoning.
     ///   - isLive: Whether events are reported as they happen. Otherwise they are reported after the answer.
     ///   - onEvent: A closure that receives the events in order.

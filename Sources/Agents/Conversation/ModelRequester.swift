@@ -77,7 +77,6 @@ struct ModelRequester {
                     ])
             }
             do throws(ModelError) {
-
                 if let model { try kernel.catalog?.check(model) }
                 try applyLimits(&request, &kernel, used: used)
                 let response = try await complete(request, kernel: kernel, entryIndex: entryIndex)

@@ -106,6 +106,7 @@ public struct ModelError: Error, Sendable, CustomStringConvertible {
 
     /// Returns the estimated usage of a request that has ended with this error, or `nil` if the model may have
     /// generated a whole response.
+    ///
     /// A user can cause cancellations and filtered responses at will, so these must not keep their whole reservation.
     ///
     /// - Parameters:

@@ -2,6 +2,7 @@ package import OrchestraCore
 
 extension OrchestraClient {
     /// A client for the same user that has the authority of the application, to which no access policy applies.
+    ///
     /// The silo does not check its calls, so each use must say why the user may make them.
     package var asApplication: OrchestraClient { acting(as: caller.inherited, in: tenant) }
 

@@ -14,7 +14,6 @@ package struct WebhookSender: Sendable {
         case gone
         /// The user who made the subscription was revoked.
         case revoked(grant: Grant)
-
         /// The subscription was deleted or is inactive.
         case stopped(reason: String)
     }

@@ -36,7 +36,7 @@ struct ActionEndpoint: Sendable {
         guard DeliverSignal.isName(body.signal) else {
             throw Problem.invalid("The field \"signal\" is not a valid name.", "Use a name of 1 to 200 bytes.")
         }
-        // The silo checks only the ids of users, and the callers of an open gateway are none.
+        // The silo checks only the ids of users, but not those of an open gateway's anonymous callers.
         try ChosenWorkflowID.checkLength(of: id)
         let name = body.workflow
         let input = Payload(body.input)

@@ -140,7 +140,6 @@ struct ChatEndpoint: Sendable {
 
     /// Cleans up after the client disconnected or its key was revoked.
     private func abandon(_ run: Run) async {
-
         // Without an idempotency key, a retry cannot get this completion. Cancel it to avoid further model costs.
         guard !run.isIdempotent else { return }
         // If this fails, the workflow runs to its end. There is no client left to tell.
@@ -148,7 +147,7 @@ struct ChatEndpoint: Sendable {
         if !run.request.isStored { await discard(run) }
     }
 
-    /// Deletes a response that must not be stored.
+    /// Deletes a response that must not be stored, unless it has the record of a decision.
     private func discard(_ run: Run) async {
         // The user has asked for this deletion, which would otherwise need the scope workflows:manage. If it fails, the
         // workflow deletes itself at the end of its lifetime.

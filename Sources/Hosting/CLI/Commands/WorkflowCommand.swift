@@ -290,6 +290,7 @@ struct ForkWorkflow: AsyncParsableCommand {
 
     @Option(help: ArgumentHelp("The new workflow's ID. Default: a random ID.", valueName: "id"))
     var newID: String?
+
     @Flag(help: "Print the earlier decisions and the side effects that could repeat, and start nothing.")
     var dryRun = false
 

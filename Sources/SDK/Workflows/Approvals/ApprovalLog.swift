@@ -56,7 +56,6 @@ extension WorkflowInstance {
 }
 
 extension Turn {
-
     /// Returns the decisions among the latest entries of the workflow's log.
     func latestDecisions() throws(OrchestraError) -> [PastDecision] {
         try decisions(from: max(count(of: .approvals) - ApprovalLogEntry.latestCount, 0))

@@ -352,7 +352,8 @@ extension WorkflowGrain {
         try execution.steps.abandon(reason: reason, in: workflow, turn: &turn)
         try workflow.permit.release(&turn)
         // An administrative workflow continues as new only to drop its input, so its trace is finite.
-        if turn.workflows.latest(workflow.name)?.isAdministrative != true || !workflow.isRunning {
+        let keepsTrace = workflow.isRunning && turn.workflows.latest(workflow.name)?.isAdministrative == true
+        if !keepsTrace {
             if workflow.isRunning { workflow.tracer.traceEnd(of: workflow, turn) }
             workflow.tracer.traceParent = nil
         }

@@ -39,6 +39,8 @@ final class SourceDocument: Sendable {
 
     init(_ text: Bytes) { state = Mutex(.unparsed(text)) }
 
+    /// Returns the value at a coding path, in the form that decoding it piece by piece would give.
+    ///
     /// - Returns: `nil` if the caller must decode the value piece by piece.
     /// - Throws: `DecodingError` if that would be too slow.
     func value(at path: [any CodingKey]) throws -> JSONValue? {
