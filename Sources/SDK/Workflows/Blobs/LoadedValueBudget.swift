@@ -25,7 +25,7 @@ final class LoadedValueBudget: Sendable {
         ///
         /// A run can exceed the budget if no other run is working with large values, so that it can always finish.
         ///
-        /// - Throws: ``OrchestraError`` with `overloaded` if the run must wait for others.
+        /// - Throws: ``OrchestraError`` with ``LoadedValueBudget/exhausted`` if other runs must finish first.
         func reserve(_ size: Int) throws(OrchestraError) {
             let isReserved = budget.usage.withLock { usage in
                 let own = loaded.load(ordering: .relaxed)
@@ -36,9 +36,7 @@ final class LoadedValueBudget: Sendable {
                 return true
             }
             guard isReserved else {
-                throw OrchestraError(
-                    .overloaded, "The silo has no memory left for the large values of this tenant's workflows.",
-                    nextStep: "The workflow continues by itself. To avoid the delay, raise silo.state.limit.bytes.")
+                throw OrchestraError(LoadedValueBudget.exhausted, "The silo has no memory left for large values.")
             }
         }
 
@@ -64,19 +62,25 @@ final class LoadedValueBudget: Sendable {
     }
 
     private struct Usage {
-        private var total = 0
+
         private var byTenant: [Tenant: Int] = [:]
 
         func isWithin(_ limit: Int, for tenant: Tenant, adding size: Int) -> Bool {
-            total + size <= limit && byTenant[tenant, default: 0] + size <= limit / 2
+            // A run that exceeds its tenant's share must not take the share of other tenants.
+            let total = byTenant.values.reduce(0) { $0 + min($1, limit / 2) }
+            return total + size <= limit && byTenant[tenant, default: 0] + size <= limit / 2
         }
 
         mutating func add(_ size: Int, for tenant: Tenant) {
-            total += size
+
             let used = byTenant[tenant, default: 0] + size
             byTenant[tenant] = used == 0 ? nil : used
         }
     }
+
+    /// The code of a refused reservation. The run must not wait for the budget, because all tenants share its thread.
+    /// It is dropped and replayed later instead.
+    static let exhausted = OrchestraError.Code(rawValue: "loadedValueBudgetExhausted")
 
     private let limit: Int
     private let usage = Mutex(Usage())

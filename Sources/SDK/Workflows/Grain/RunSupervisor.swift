@@ -93,6 +93,13 @@ struct RunSupervisor: Sendable {
         }
     }
 
+    /// Drops a run that cannot load its large values yet, and replays it later. The workflow is not suspended.
+    mutating func postpone(_ turn: Turn) {
+        evictRun()
+        longRuns = 0
+        checkLater(turn)
+    }
+
     /// Drops the cached run. The next turn that needs the function replays it.
     mutating func evictRun() {
         live = nil

@@ -179,6 +179,9 @@ struct WorkflowExecution: Sendable {
             switch progress.state {
             case .ended(let result) where !hasMore:
                 return isCancelled ? .cancelled : .returned(result)
+            case .suspended(let error) where error.code == LoadedValueBudget.exhausted:
+                supervisor.postpone(turn)
+                return nil
             case .suspended(let error):
                 try supervisor.suspend(workflow, for: error, turn: &turn)
                 return nil

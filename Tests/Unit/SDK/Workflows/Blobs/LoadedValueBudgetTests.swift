@@ -14,7 +14,7 @@ import Testing
         let first = try account("evil")
         let second = try account("evil")
         try first.reserve(150)
-        #expect(#expect(throws: OrchestraError.self) { try second.reserve(150) }?.code == .overloaded)
+        #expect(#expect(throws: OrchestraError.self) { try second.reserve(150) }?.code == LoadedValueBudget.exhausted)
         try account("acme").reserve(150)
         first.close()
         try second.reserve(150)
@@ -28,6 +28,7 @@ import Testing
         try large.reserve(1_000)
         try large.reserve(1_000)
         #expect(!large.mayStayWhileWaiting)
+        try account("other").reserve(150)
         large.close()
         #expect(waiting.mayStayWhileWaiting)
     }
