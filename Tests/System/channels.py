@@ -173,7 +173,7 @@ class Receiver(http.server.ThreadingHTTPServer):
             body = self.rfile.read(length)
             if len(body) < length:
                 raise ConnectionError("The sender was killed.")
-            hook = self.server.hooks[self.path]
+            hook = self.server.hooks[self.path.partition("?")[0]]
             attempt = Attempt({name.lower(): value for name, value in self.headers.items()}, body, time.monotonic())
             hook.attempts.append(attempt)
             result = hook.respond(attempt)

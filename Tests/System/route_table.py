@@ -25,6 +25,7 @@ class Kept(enum.Enum):
     """What becomes of the text in a request."""
 
     NOWHERE = "It is not stored."
+    BRIEFLY = "It is stored for some seconds, so a search for it may come too late."
     PRIVATELY = "Only its user can read it, and it is deleted with that user."
     FOR_USER = "The tenant's administrators can read it too, and it is deleted with its user."
     FOR_TENANT = "The tenant's administrators can read it too, and it is deleted with the tenant."
@@ -81,7 +82,7 @@ EXAMPLES = {
     "knowledge.add": Example(
         {"documents": [{"name": "note.md", "text": f"A note: {TEXT}"}]}, ("notes",), Kept.FOR_TENANT
     ),
-    "knowledge.search": Example({"query": TEXT}, ("notes",)),
+    "knowledge.search": Example({"query": TEXT}, ("notes",), Kept.BRIEFLY),
     "batch": Example({"action": "signal", "filter": {"attributes": {"batch": "yes"}}, "signal": "go", "value": TEXT}),
     "markdown": Example({"texts": [TEXT]}, (), Kept.NOWHERE),
     "evaluate": Example({"agent": "clerk", "cases": [{"agent": "clerk", "input": TEXT}]}),

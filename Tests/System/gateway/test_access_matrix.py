@@ -198,14 +198,16 @@ class TestAccessMatrix(MatrixCase):
             if re.search("/v1/(workflows|conversations)/", url) and ada.entrances(body):
                 assert after[url] == body, f"Another caller has changed {url}."
 
-        assert self.delete("/v1/users/ada", Kept.NOWHERE, Kept.PRIVATELY, Kept.FOR_USER) == set()
+        assert self.delete("/v1/users/ada", Kept.NOWHERE, Kept.BRIEFLY, Kept.PRIVATELY, Kept.FOR_USER) == set()
         assert self.remains(Kept.FOR_TENANT) == {"decide", "knowledge.add"}
         assert self.delete(f"/v1/tenants/{self.tenant}", Kept.FOR_TENANT) == set()
 
     def check_that_the_search_finds_the_markers(self, responses):
-        stored = {entrance for entrance, kept in self.ada.markers.values() if kept != Kept.NOWHERE}
-        assert self.ada.entrances(backup_contents(self.cluster)) == stored
-        assert stored - self.ada.entrances(str(responses)) <= {"knowledge.search"}
+        markers = self.ada.markers.values()
+        brief = {entrance for entrance, kept in markers if kept == Kept.BRIEFLY}
+        lasting = {entrance for entrance, kept in markers if kept != Kept.NOWHERE} - brief
+        assert self.ada.entrances(backup_contents(self.cluster)) - brief == lasting
+        assert self.ada.entrances(str(responses)) >= lasting
 
     def check_sockets(self, strangers):
         for stranger in strangers:
