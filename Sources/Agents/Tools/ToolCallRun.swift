@@ -35,6 +35,11 @@ struct ToolCallRun {
     private var approvals: [ApprovalRequirement] = []
     /// Whether an attempt may have run the tool without reporting the outcome.
     private var mayHaveRun = false
+    /// The strictest kind of policy that the plan or a worker has reported for the call.
+    private var kind = ToolPolicy.Kind.readOnly
+
+    /// Whether the call must not be reported as failed or rejected, because the model would then repeat it.
+    private var mayHaveTakenEffect: Bool { mayHaveRun && kind != .readOnly }
 
     init(conversation: Conversation, call: ToolCall, plan: ToolPlan, step: String, context: WorkflowContext) {
         self.conversation = conversation
@@ -67,7 +72,8 @@ struct ToolCallRun {
                 return try await review(result)
             }
         } catch let error as OrchestraError {
-            return .failed(error.message)
+            guard mayHaveTakenEffect else { return .failed(error.message) }
+            return .unknown("An attempt ended without a result, and the retry could not start. \(error.message)")
         }
     }
 
@@ -140,7 +146,7 @@ struct ToolCallRun {
     private mutating func execute(_ execution: ToolPlan.Execution) async throws -> ToolResult {
         var pendingApproval = execution.approval.flatMap { $0.arguments.hasSameBytes(as: call.arguments) ? $0 : nil }
         var approvalCount = 0
-        var kind = execution.kind
+        kind = execution.kind
         var resolution: ToolTask.Resolution?
         var step = firstStep
         while true {
@@ -151,7 +157,7 @@ struct ToolCallRun {
                     ? try await request(approval, before: step)
                     : .rejected("The approvers did not agree on the arguments.")
                 if let replacement {
-                    guard mayHaveRun, kind != .readOnly else { return replacement }
+                    guard mayHaveTakenEffect else { return replacement }
                     return .unknown("An attempt ended without a result, and the retry was not approved.")
                 }
             }

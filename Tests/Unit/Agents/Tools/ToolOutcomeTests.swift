@@ -68,6 +68,24 @@ import Testing
         }
     }
 
+    /// Loses the connection. After that, its policy needs an approval.
+    struct Reserve: Tool {
+        static let description = "Reserves a seat."
+        static let hasRun = Mutex(false)
+        var seat: String?
+
+        func policy() -> ToolPolicy {
+            guard Reserve.hasRun.withLock({ $0 }) else { return .idempotentPerCall }
+            return .idempotentPerCall.requiringApproval(
+                from: "finance", timeout: .hours(1))
+        }
+
+        func run(_ context: ToolContext) throws -> String {
+            Reserve.hasRun.withLock { $0 = true }
+            throw OrchestraError(.outcomeUnknown, "The theater closed the connection.")
+        }
+    }
+
     /// Returns a result that is just too small for the blob store.
     struct Dump: Tool {
         static let description = "Returns a long text."
@@ -317,6 +335,21 @@ import Testing
         try await cluster.client.pauseTool("book")
         try await cluster.advance(by: .minutes(1))
         try await cluster.client.resumeTool("book")
+        _ = try await run.result()
+        #expect(try await outcomes(of: run.id, in: cluster) == [.unknown])
+    }
+
+    @Test func retryThatCannotBeStartedIsUnknown() async throws {
+        let seats = Middleware.toolCall("seats") { call, _ in
+            guard !call.arguments.contains("seat") else { throw OrchestraError(.unavailable, "The plan is offline.") }
+            return .allow
+        }
+        let clerk = Agent("clerk", instructions: "", tools: [.tool(Reserve.self)], middleware: [seats])
+        let cluster = try await Bank.cluster(agents: [clerk])
+        let run = try await ask("reserve", in: cluster)
+        try await cluster.advance(by: .minutes(1))
+        let edit = Approval(isApproved: true, edited: #"{"seat":"1A"}"#)
+        try await cluster.client.submitApproval(cluster.pendingRequest(), edit)
         _ = try await run.result()
         #expect(try await outcomes(of: run.id, in: cluster) == [.unknown])
     }
