@@ -62,7 +62,6 @@ final class LoadedValueBudget: Sendable {
     }
 
     private struct Usage {
-
         private var byTenant: [Tenant: Int] = [:]
 
         func isWithin(_ limit: Int, for tenant: Tenant, adding size: Int) -> Bool {
@@ -72,7 +71,6 @@ final class LoadedValueBudget: Sendable {
         }
 
         mutating func add(_ size: Int, for tenant: Tenant) {
-
             let used = byTenant[tenant, default: 0] + size
             byTenant[tenant] = used == 0 ? nil : used
         }

@@ -1,4 +1,5 @@
 import OrchestraCore
+import Synchronization
 import Testing
 
 @testable import OrchestraWorkflows
@@ -18,6 +19,22 @@ import Testing
         try account("acme").reserve(150)
         first.close()
         try second.reserve(150)
+    }
+
+    /// A transfer blocks a thread that all tenants share, so it must not wait for the budget.
+    @Test func aRefusedTransferIsNotRetried() throws {
+        let first = try account("evil")
+        let second = try account("evil")
+        try first.reserve(200)
+        let attempts = Mutex(0)
+        let result = SiloBlobs().transfer(for: "~evil~large") { _ throws(OrchestraError) in
+            attempts.withLock { $0 += 1 }
+            try second.reserve(1)
+            return "loaded"
+        }
+        #expect(throws: OrchestraError.self) { try result.get() }
+        #expect(attempts.withLock { $0 } == 1)
+        first.close()
     }
 
     @Test func waitingRunsLeaveRoomForAnyOneValue() throws {
