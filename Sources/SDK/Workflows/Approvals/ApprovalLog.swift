@@ -58,14 +58,16 @@ extension WorkflowInstance {
 extension Turn {
     /// Returns the decisions among the latest entries of the workflow's log.
     func latestDecisions() throws(OrchestraError) -> [PastDecision] {
-        try decisions(from: max(count(of: .approvals) - ApprovalLogEntry.latestCount, 0))
-    }
-
-    /// Returns the decisions from an index of the workflow's log to its end.
-    func decisions(from first: Int) throws(OrchestraError) -> [PastDecision] {
-        try allElements(ofList: DurableList.approvals.name, from: first)
+        let first = max(count(of: .approvals) - ApprovalLogEntry.latestCount, 0)
+        return try allElements(ofList: DurableList.approvals.name, from: first)
             .map { element throws(OrchestraError) in try MessageCoding.decode(ApprovalLogEntry.self, from: element) }
             .compactMap(\.decision)
+    }
+
+    /// Returns whether the workflow's log may have a decision. It reads only the latest entries.
+    func mayHaveDecisions() throws(OrchestraError) -> Bool {
+        if count(of: .approvals) > ApprovalLogEntry.latestCount { return true }
+        return try !latestDecisions().isEmpty
     }
 }
 

@@ -107,7 +107,7 @@ extension WorkflowGrain {
                 return turn.key
             }
             // The new run keeps the approval log, which has the data of the earlier users.
-            if try !turn.decisions(from: 0).isEmpty {
+            if try turn.mayHaveDecisions() {
                 start.copiedUsers = Set(
                     try workflow.access.copiedUsers + [workflow.access.owner().requesterID].compactMap(\.self))
             }
