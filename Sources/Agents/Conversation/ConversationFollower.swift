@@ -135,12 +135,15 @@ package struct ConversationFollower: Sendable {
         let members = MemberListeners(of: listener) { await submit(.entries([], [$0]), to: updates) }
         defer { members.cancel() }
         while true {
+            // A follower never ends, so each page counts against the node's memory only until it has been handled.
+            let cluster = listener.cluster.withNewBlobAccount()
+            defer { cluster.blobAccount?.close() }
             let (status, page, current) = try await retryingOutages { [next, version] in
                 // The status is read first, so that no entry can follow a status that is final.
                 let (status, current) = try await listener.workflow.query(
                     GetStatus(), timeout: .seconds(30), newerThan: version)
                 var page = try await listener.workflow.elements(of: ConversationEntry.list, from: next).page
-                page.elements = try await listener.blobs.loadingMessages(
+                page.elements = try await cluster.blobs(of: listener.workflow.id.key).loadingMessages(
                     of: page.elements, limit: ConversationFollower.maximumLoadedSize)
                 return (status, page, current)
             }

@@ -20,7 +20,7 @@ struct ConversationListener: Sendable {
     private let end: ContinuousClock.Instant
     private let onEvent: EventHandler?
     let includesReasoning: Bool
-    let blobs: TenantBlobs
+    private let blobs: TenantBlobs
     /// Whether the listener follows a team's member. The team's listener reports the approval requests of all members.
     private var isForMember = false
 
@@ -44,7 +44,7 @@ struct ConversationListener: Sendable {
         -> ConversationListener?
     {
         var member = try ConversationListener(
-            cluster, id, until: end, includesReasoning: includesReasoning, onEvent: onEvent)
+            cluster.withNewBlobAccount(), id, until: end, includesReasoning: includesReasoning, onEvent: onEvent)
         member.isForMember = true
         var version: UInt64?
         while true {

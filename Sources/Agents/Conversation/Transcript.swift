@@ -70,7 +70,7 @@ extension OrchestraClient {
     func conversationEntries(
         _ count: Int, in id: String, cache: (transcripts: TranscriptCache, run: String)? = nil
     ) async throws(OrchestraError) -> [ConversationEntry] {
-        let workflow = try grain(WorkflowGrain.self, key: id)
+        let workflow = try countingLargeReplies().grain(WorkflowGrain.self, key: id)
         var found = cache.map { Array($0.transcripts.entries(of: $0.run).prefix(count)) } ?? []
         var version: UInt64?
         while found.count < count {

@@ -93,7 +93,7 @@ public struct AgentContext: Sendable {
     /// The instant after which the workflow no longer waits for a result.
     public let deadline: ContinuousClock.Instant
     /// The identity on whose behalf the task runs.
-    public let caller: Caller
+    public private(set) var caller: Caller
     /// A client that acts as ``caller`` and is restricted to the workflow's tenant. A command whose request id is made
     /// from ``taskID`` has one effect even if the task is retried.
     public let cluster: OrchestraClient
@@ -125,7 +125,7 @@ public struct AgentContext: Sendable {
         self.attempt = attempt
         self.deadline = deadline
         self.caller = caller.visiting(workflowID)
-        self.cluster = cluster.acting(as: caller, in: Tenant(owning: workflowID))
+        self.cluster = cluster.acting(as: caller, in: Tenant(owning: workflowID)).withNewBlobAccount()
         var kernel = kernel
         kernel.deadline = min(kernel.deadline ?? deadline, deadline)
         recorder = ReportRecorder()
@@ -142,6 +142,13 @@ public struct AgentContext: Sendable {
             }
         }
         self.kernel = kernel
+    }
+
+    /// Returns the context for work on a text that another user may have written. The caller's own memory is withheld.
+    func withForeignInput() -> AgentContext {
+        var context = self
+        context.caller = caller.changing { $0.hasForeignInput = true }
+        return context
     }
 
     /// Calls a kernel function and records its output in the task's result.

@@ -117,6 +117,8 @@ package struct TaskExecution: Sendable {
         context.transcripts = transcripts
         context.agentName = handler.name
         context.toolHook = toolHook
+        // The application's code could keep the client for longer than the task.
+        defer { context.cluster.blobAccount?.close() }
         var hasFailed = true
         defer {
             statistics.record(

@@ -21,6 +21,7 @@ package final class Gateway: Service {
     private let sink: any StartEventSink
     let api: GatewayAPI
     private let access: Access
+    private let bodies: RequestBodies
     private let cluster: OrchestraClient
     private let logger: Logger
     private let port: HTTPPort
@@ -72,13 +73,15 @@ package final class Gateway: Service {
         if configuration.blobStore != nil { limits.maximumBlobSize = TenantBlobs.maximumSize }
         let accepted = RecentlyAccepted(capacity: limits.rememberedWorkflows)
         let siloUnavailableReason = siloUnavailableReason ?? Gateway.connectionProblem(of: calls)
-        cluster = OrchestraClient(handler: calls, blobStore: configuration.blobStore)
+        var client = OrchestraClient(handler: calls, blobStore: configuration.blobStore)
+        client.blobMemory = BlobMemoryBudget(limit: configuration.blobMemoryLimit)
+        cluster = client
         let functions = WorkflowFunction.latest(of: workflows).filter(\.isPublic)
         let pools = configuration.agents.reduce(into: configuration.pools) { $0[$1.name] = $1.pool }
         let allAgents = configuration.agents + configuration.helperAgents
         let conversationalAgents = configuration.agents.filter(\.holdsConversations)
         let streams = ConcurrencyLimiter(maximumCount: limits.maximumStreams)
-        let bodies = RequestBodies(limits)
+        bodies = RequestBodies(limits)
         let admission = WorkflowAdmission(workflows: functions, agents: conversationalAgents, limits: limits)
         let access = Access(
             isOpen: configuration.isOpen, isOpenToProxies: configuration.isOpenToProxies, issuer: configuration.issuer,
@@ -113,9 +116,7 @@ package final class Gateway: Service {
                 ids: WorkflowIDSource(partitionCount: configuration.partitionCount),
                 accepted: accepted, traces: traces,
                 now: { Timestamp.now }),
-            status: StatusEndpoint(
-                limits: limits, accepted: accepted, bodies: bodies,
-                waits: waits),
+            status: StatusEndpoint(limits: limits, accepted: accepted, waits: waits),
             actions: ActionEndpoint(limits: limits, admission: admission),
             lists: ListEndpoint(limits: limits),
             grains: GrainEndpoint(
@@ -169,7 +170,7 @@ package final class Gateway: Service {
     package var isReady: Bool { api.cluster.unavailableReasons().isEmpty }
 
     /// The number of short requests in progress, such as workflow starts.
-    package var triggersInProgress: Int { api.status.bodies.requestLimiter.count }
+    package var triggersInProgress: Int { bodies.requestLimiter.count }
 
     /// Serves requests until the service group shuts down gracefully or the task is cancelled.
     ///

@@ -41,6 +41,8 @@ package struct GatewayConfiguration: Sendable {
     package var grains: [GrainType: [String: GrainCallRequest.Kind]] = [:]
     /// The cluster's blob store, or `nil` if inputs must fit into a record.
     package var blobStore: (any BlobStore)?
+    /// The total size of the blobs that requests can have in memory, in bytes.
+    package var blobMemoryLimit = BlobMemoryBudget.defaultLimit
     /// The extensions that the gateway runs.
     package var extensions: [any GatewayExtension.Type] = []
     /// The values of the `extension.*` settings, keyed by the rest of their names.
@@ -87,7 +89,7 @@ package struct GatewayLimits: Sendable, Hashable {
     package var maximumInputSize = 1 << 20
     /// The maximum size of an input that is moved to the blob store, or `nil` if the gateway has no store.
     package var maximumBlobSize: Int?
-    /// The maximum total size of the large bodies that are being received or sent. Further requests get 503.
+    /// The maximum total size of the large bodies that are being received. Further requests get 503.
     package var maximumLargeBodyBytes = 400 << 20
     /// The maximum number of short requests in progress, such as workflow starts, signals, grain calls and lists.
     /// Further requests get 503.

@@ -17,6 +17,12 @@ public struct OrchestraClient: Sendable {
     package private(set) var caller = Caller.anonymous
     /// The cluster's blob store, or `nil` if all values must fit into records.
     package var blobStore: (any BlobStore)?
+    /// The node's budget for blobs in memory, or `nil` if the client does not belong to a gateway or a worker.
+    package var blobMemory: BlobMemoryBudget?
+    /// The account of the request or task that uses this client. Every blob that the client reads counts in it.
+    package var blobAccount: BlobMemoryBudget.Account?
+    /// Whether large replies to queries count in ``blobAccount`` too.
+    private var countsLargeReplies = false
     /// The clock of the timeouts that span several calls.
     package var clock = ClientClock.system
 
@@ -63,6 +69,34 @@ public struct OrchestraClient: Sendable {
         var client = self
         client.handler = TracedCalls(next: handler, traceParent: traceParent)
         return client
+    }
+
+    /// Returns a client that counts the large replies to its queries as it does blobs.
+    ///
+    /// Use it for work that keeps what it reads, such as all pages of a transcript.
+    package func countingLargeReplies() -> OrchestraClient {
+        guard let blobAccount, !countsLargeReplies else { return self }
+        var client = self
+        client.handler = CountedReplies(next: handler, account: blobAccount)
+        client.countsLargeReplies = true
+        return client
+    }
+
+    private struct CountedReplies: GrainCallHandler {
+        /// The size in bytes up to which a reply is not counted, so that ordinary requests never wait for memory.
+        private static let smallSize = 64 << 10
+
+        let next: any GrainCallHandler
+        let account: BlobMemoryBudget.Account
+
+        func handle(_ request: GrainCallRequest) async throws(OrchestraError) -> GrainCallReply {
+            let reply = try await next.handle(request)
+            // A command has already taken effect, so its reply must not be refused.
+            if request.kind != .command, reply.payload.count > CountedReplies.smallSize {
+                try await account.reserve(reply.payload.count)
+            }
+            return reply
+        }
     }
 
     private struct TracedCalls: GrainCallHandler {

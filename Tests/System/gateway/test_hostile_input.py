@@ -7,7 +7,6 @@ import pytest
 import route_table
 from channels import ChannelCase, key_user, quote
 from route_table import RECEIVER, TEXT
-from running import eventually
 
 # These limits apply to the sum of all nodes. They leave room for a debug build on a slow machine.
 MAXIMUM_CPU_SECONDS = 3
@@ -118,18 +117,3 @@ class TestHostileInput(ChannelCase):
                 self.attack(
                     f"{description} in {text[:150]}", operation, url, text.replace(f'"{VALUE}"', value).encode()
                 )
-
-
-@pytest.mark.cluster(shared=False, settings={"silo.state.limit.bytes": 8 << 20})
-class TestLargeValues(ChannelCase):
-    def test_waiting_workflows_do_not_keep_their_large_inputs_in_memory(self):
-        ada = self.user("ada")
-        silo = psutil.Process(self.cluster.pids()["silo-1"])
-        before = silo.memory_info().rss
-        ids = [ada.start("Tagged", {"attributes": {}, "waits": True, "padding": "a" * 5_000_000}) for _ in range(40)]
-        for id in ids:
-            eventually("the workflow waits", lambda id=id: ada.get(f"/v1/workflows/{id}")["steps"], 120)
-        assert silo.memory_info().rss - before < 250 << 20
-        for id in ids:
-            ada.call("POST", f"/v1/workflows/{id}/signals/go", "on")
-        assert {ada.finish(id)["result"]["output"] for id in ids} == {"on 5000000"}

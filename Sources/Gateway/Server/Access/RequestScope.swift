@@ -2,7 +2,7 @@ import OrchestraCore
 import OrchestraGrains
 import Synchronization
 
-/// The credential and the deadline of one request, or of one user of a gateway extension.
+/// The credential, the deadline and the memory of one request, or of one user of a gateway extension.
 ///
 /// Handlers reach the cluster only through ``cluster``. Its calls carry the user's identity, so that the silos
 /// authorize them, and they stop when the key is revoked or the deadline has passed.
@@ -11,6 +11,8 @@ final class RequestScope: Sendable {
     static let publicRequest = RequestScope(.publicRequest, access: .unrestricted, system: .unconnected)
 
     let principal: Principal
+    /// Counts the blobs that the request loads, until the scope is released.
+    let blobAccount: BlobMemoryBudget.Account?
     private let access: Access
     private let system: OrchestraClient
     private let timeout: Duration?
@@ -26,12 +28,19 @@ final class RequestScope: Sendable {
         self.access = access
         self.system = system
         self.timeout = timeout
+        blobAccount = system.blobMemory.map {
+            BlobMemoryBudget.Account(in: $0, tenant: principal.caller.homeTenant, caller: principal.caller)
+        }
     }
 
     /// A client that acts as the user. It uses keys literally.
     var cluster: OrchestraClient {
-        OrchestraClient(handler: ScopedCalls(scope: self), blobStore: system.blobStore)
-            .acting(as: principal.caller, in: nil)
+        var client = OrchestraClient(handler: ScopedCalls(scope: self), blobStore: system.blobStore)
+        client.blobMemory = system.blobMemory
+        client.blobAccount = blobAccount
+        // A stream has no timeout. It forgets each reply after sending it, so the total says nothing about its memory.
+        if timeout != nil { client = client.countingLargeReplies() }
+        return client.acting(as: principal.caller, in: nil)
     }
 
     /// A client that acts as the user even after the scope has ended. Use it only to stop the request's own work.

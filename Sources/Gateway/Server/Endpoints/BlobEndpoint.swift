@@ -41,9 +41,7 @@ struct BlobEndpoint: Sendable {
         let id = Tenant(owning: key).removingPrefixes(from: key)
         let info = try await blobs.info(of: id)
         let mediaType = BlobEndpoint.isMediaType(info.mediaType) ? info.mediaType : "application/octet-stream"
-        var response = try await bodies.largeResponse(size: info.size, contentType: mediaType, context) {
-            try await blobs.read(id)
-        }
+        var response = Response.encoded(.ok, ByteBuffer(bytes: try await blobs.read(id)), contentType: mediaType)
         // A browser must never run an uploaded page with the gateway's origin.
         response.headers[.contentDisposition] = "attachment"
         response.headers[.contentSecurityPolicy] = "sandbox"

@@ -9,7 +9,6 @@ import ServiceLifecycle
 struct StatusEndpoint: Sendable {
     let limits: GatewayLimits
     let accepted: RecentlyAccepted
-    let bodies: RequestBodies
     let waits: ConcurrencyLimiter
 
     func show(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.Workflow> {
@@ -22,18 +21,13 @@ struct StatusEndpoint: Sendable {
         let workflow = try JSONValue(parsing: document)
         guard let result = workflow["result"], let output = result["output"], let reference = BlobReference(output.text)
         else { return Reply(encoded: .json(.ok, text: document)) }
-        let blobs = context.cluster.blobs(of: workflowID)
-        let size = try await blobs.info(of: reference.id).size
-        let response = try await bodies.largeResponse(size: size, contentType: "application/json", context) {
-            let text = String(decoding: try await blobs.read(reference.id), as: UTF8.self)
-            var resolvedResult = result
-            // `.number` is encoded verbatim, so it can embed any stored JSON without parsing it.
-            resolvedResult.set("output", output.stringValue == nil ? .number(text) : .string(text))
-            var resolved = workflow
-            resolved.set("result", resolvedResult)
-            return resolved.jsonBytes
-        }
-        return Reply(encoded: response)
+        let text = String(decoding: try await context.cluster.blobs(of: workflowID).read(reference.id), as: UTF8.self)
+        var resolvedResult = result
+        // `.number` is encoded verbatim, so it can embed any stored JSON without parsing it.
+        resolvedResult.set("output", output.stringValue == nil ? .number(text) : .string(text))
+        var resolved = workflow
+        resolved.set("result", resolvedResult)
+        return Reply(encoded: .json(.ok, text: resolved.jsonBytes))
     }
 
     func cancel(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.Workflow> {

@@ -46,6 +46,9 @@ public struct GatewayUser: Sendable {
 
     private var principal: Principal { scope.principal }
 
+    /// A client for one operation. A user can stay connected for days, so each operation counts its blobs separately.
+    private var operationClient: OrchestraClient { scope.cluster.withNewBlobAccount() }
+
     /// The user's identity.
     public var caller: Caller { principal.caller }
 
@@ -57,7 +60,7 @@ public struct GatewayUser: Sendable {
     /// The silos apply the same access rules to it as to the HTTP API, except that it can call the application's grains
     /// without `grains:call`. Its calls are not audited or rate limited, so prefer the methods of this type.
     public var cluster: OrchestraClient {
-        var client = scope.cluster
+        var client = operationClient
         client.tenant = principal.tenant
         return client
     }
@@ -68,10 +71,10 @@ public struct GatewayUser: Sendable {
     }
 
     func session(ofGroup group: String?) throws(OrchestraError) -> UserSession {
-        try UserSession(group: group, cluster: scope.cluster)
+        try UserSession(group: group, cluster: operationClient)
     }
 
-    var calls: WorkflowCalls { WorkflowCalls(cluster: scope.cluster) }
+    var calls: WorkflowCalls { WorkflowCalls(cluster: operationClient) }
 
     private var timeout: Duration { services.limits.callTimeout * 2 }
 

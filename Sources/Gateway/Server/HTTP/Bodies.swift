@@ -107,39 +107,6 @@ struct RequestBodies: Sendable {
         }
     }
 
-    /// Counts bytes against the limit for large bodies until it is released.
-    private final class Reservation: Sendable {
-        private let release: @Sendable () -> Void
-
-        init(_ bytes: Int, of limiter: ConcurrencyLimiter, for holder: ConcurrencyLimiter.Holder) throws(Problem) {
-            try RequestBodies.acquire(bytes, of: limiter, for: holder)
-            release = { limiter.release(bytes, for: holder) }
-        }
-
-        deinit { release() }
-    }
-
-    /// Returns a response whose body counts against the limit for large bodies until it has been sent.
-    ///
-    /// - Parameters:
-    ///   - size: The approximate size of the body in bytes.
-    ///   - load: Returns the body.
-    func largeResponse(
-        size: Int, contentType: String, _ context: Routes.Context, _ load: () async throws -> [UInt8]
-    ) async throws -> Response {
-        let reservation = try Reservation(size, of: largeByteLimiter, for: context.holder)
-        let bytes = try await load()
-        var response = Response.encoded(.ok, ByteBuffer(), contentType: contentType)
-        response.body = ResponseBody(contentLength: bytes.count) { writer in
-            defer { withExtendedLifetime(reservation) {} }
-            for start in stride(from: 0, to: bytes.count, by: 1 << 18) {
-                try await writer.write(ByteBuffer(bytes: bytes[start..<min(start + 1 << 18, bytes.count)]))
-            }
-            try await writer.finish(nil)
-        }
-        return response
-    }
-
     /// Runs a short operation, and counts it as a request in progress until it returns.
     ///
     /// - Throws: ``Problem`` 503 if too many requests are in progress, and the errors of `work`.

@@ -186,7 +186,10 @@ package struct Routes {
             // If the gateway crashes before it responds, this line remains.
             context.audit?.write(status: "received")
             do {
-                let response = try await handler(request, context)
+                var response = try await handler(request, context)
+                if let account = context.scope.blobAccount, !account.isEmpty {
+                    response.keepUntilSent(account, on: context.channel)
+                }
                 context.audit?.write(status: "\(response.status.code)")
                 return response
             } catch {

@@ -1,6 +1,7 @@
 import Foundation
 import OrchestraAgents
 package import OrchestraCore
+import OrchestraGrains
 import OrchestraModels
 package import OrchestraTransport
 
@@ -313,6 +314,10 @@ package struct ConfigurationKeys: Sendable {
     let blobsGracePeriod = ConfigurationKey<Duration>.duration(
         "blobs.grace.period", in: .seconds(1)...(.seconds(366 * 86_400)), default: "1d", usedBy: ["up", "silo"],
         help: "How long a blob is kept while no workflow or effect record refers to it.")
+    let blobsMemoryBytes = ConfigurationKey<Int>.integer(
+        "blobs.memory.bytes", in: (1 << 20)...(1 << 40), default: BlobMemoryBudget.defaultLimit,
+        usedBy: ["up", "silo", "gateway", "agent"],
+        help: "The total size of the blobs that a node has in memory, in bytes. A tenant can use half of it.")
     let tenantBlobBytes = ConfigurationKey<PerTenant>.perTenant(
         "quota.tenant.blob.bytes", example: "1000000000,acme=50000000000", usedBy: ["up", "silo"],
         help: "The maximum total size of each tenant's blobs, in bytes. The default is 10 GiB.")

@@ -55,6 +55,7 @@ extension Node {
         let own = Set([WorkflowGrain.type] + application.internalGrains.map { $0.type })
         configuration.grains = application.grainMethods.filter { !own.contains($0.key) }
         configuration.blobStore = context.configuration.makeBlobStore()
+        configuration.blobMemoryLimit = context.configuration[ConfigurationKeys.blobsMemoryBytes]
         let client = OrchestraClient(handler: silos, blobStore: configuration.blobStore)
         configuration.extensions = application.definition.gatewayExtensions
         configuration.extensionSettings = context.configuration[ConfigurationKeys.extensions]

@@ -29,7 +29,7 @@ extension ResolvedConfiguration {
                 self[ConfigurationKeys.blobsGracePeriod],
                 (optional(ConfigurationKeys.purgeTime) ?? Topics.defaultPurgeTime) / 6),
             quota: { quotas.byName[$0] ?? quotas.standard ?? 10 << 30 },
-            memoryLimit: 3 * self[ConfigurationKeys.siloStateBytes])
+            memoryLimit: self[ConfigurationKeys.blobsMemoryBytes])
     }
 }
 

@@ -55,7 +55,10 @@ extension Node {
             concurrency: concurrency)
         configuration.pool = pool
         configuration.servers = Dictionary(uniqueKeysWithValues: servers)
-        let client = OrchestraClient(handler: silos, blobStore: context.configuration.makeBlobStore())
+        var client = OrchestraClient(handler: silos, blobStore: context.configuration.makeBlobStore())
+        // A task has no limit of its own, because an activity may process any number of blobs one after another.
+        client.blobMemory = BlobMemoryBudget(
+            limit: context.configuration[ConfigurationKeys.blobsMemoryBytes], accountLimit: .max)
         configuration.cluster = client
         configuration.isAwaited = { await owners.isAwaited($0) }
         let liveness = WorkerLiveness(membership.service)

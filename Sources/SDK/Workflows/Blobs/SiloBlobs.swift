@@ -9,11 +9,15 @@ package final class SiloBlobs: Sendable {
     /// The time for which a workflow's function retries an unavailable store before the workflow is suspended.
     private static let retryTime = Duration.seconds(20)
 
+    /// The code with which a run stops if the budget has no room for a value. The run must not wait, because all
+    /// tenants share its thread. It is dropped and replayed later instead.
+    static let memoryExhausted = OrchestraError.Code(rawValue: "blobMemoryExhausted")
+
     /// The time for which a blob without references is kept.
     let gracePeriod: Duration
     /// Returns the maximum total size of a tenant's blobs, in bytes.
     let quota: @Sendable (_ tenant: String) -> Int
-    let loadedValues: LoadedValueBudget
+    let memory: BlobMemoryBudget
     private let client = Mutex<OrchestraClient?>(nil)
     private let pending = Atomic(0)
     private let onIdle: @Sendable () -> Void
@@ -30,7 +34,7 @@ package final class SiloBlobs: Sendable {
         gracePeriod: Duration = .days(1), quota: @escaping @Sendable (String) -> Int = { _ in .max },
         memoryLimit: Int = .max, onIdle: @escaping @Sendable () -> Void = {}
     ) {
-        loadedValues = LoadedValueBudget(limit: memoryLimit)
+        memory = BlobMemoryBudget(limit: memoryLimit)
         self.gracePeriod = gracePeriod
         self.quota = quota
         self.onIdle = onIdle
@@ -123,15 +127,17 @@ extension WorkflowContext {
     /// Returns the text that a reference stands for. Any other text is returned unchanged.
     package func resolve(_ text: String) throws -> String {
         guard let reference = BlobReference(text) else { return text }
+        // A transfer is retried, but the value must count once, so that every replay reaches the same limit.
+        let isCounted = Atomic(false)
         return try run.transfer(for: id) { [account = run.loadedValues] blobs throws(OrchestraError) in
             let size = try await blobs.info(of: reference.id).size
-            try account.reserve(size)
-            do throws(OrchestraError) {
-                return try await blobs.resolve(text)
-            } catch {
-                account.release(size)
-                throw error
+            if !isCounted.load(ordering: .relaxed) {
+                guard try account.reserveIfAvailable(size) else {
+                    throw OrchestraError(SiloBlobs.memoryExhausted, "The silo has no memory left for large values.")
+                }
+                isCounted.store(true, ordering: .relaxed)
             }
+            return try await blobs.resolve(text)
         }
     }
 

@@ -70,11 +70,12 @@ package struct TenantBlobs: Sendable {
 
     /// Returns a blob's contents.
     ///
-    /// - Throws: ``OrchestraError`` with `notFound` if the tenant has no such blob, or with `unavailable` if this
-    ///   node's store does not have it.
+    /// - Throws: ``OrchestraError`` with `notFound` if the tenant has no such blob, with `unavailable` if this
+    ///   node's store does not have it, and the errors of ``BlobMemoryBudget/Account/reserve(_:)``.
     package func read(_ id: String) async throws(OrchestraError) -> [UInt8] {
         let store = try store()
         guard let contents = try await describe(id).contents else { throw missing(id) }
+        try await cluster.blobAccount?.reserve(contents.info.size)
         guard let bytes = try await store.read(contents.objectKey), bytes.count == contents.info.size else {
             throw OrchestraError(
                 .unavailable, "The blob \(id) is missing from this node's blob store, or is damaged.",

@@ -11,6 +11,7 @@ struct RunSupervisor: Sendable {
     private static let maximumLongRuns = 5
     /// The limits on reading the journal in one turn. Pages are small because an entry can have a megabyte.
     private static let historyPerTurn = (bytes: 8 << 20, entries: 10_000, page: 16)
+    private static let firstPostponement = Backoff(minimum: .milliseconds(200), maximum: .seconds(20))
 
     /// The version of the function, or 0 if it has not started.
     private(set) var version: Int32
@@ -29,6 +30,8 @@ struct RunSupervisor: Sendable {
     private var history: [JournalEntry] = []
     /// Whether the function is being retried after a suspension and has not become idle since.
     private var isRetryingSuspension = false
+    /// The delays of a run that has to wait for memory.
+    private var postponements = RunSupervisor.firstPostponement
 
     init(_ state: ExecutionState) {
         version = state.version
@@ -97,7 +100,10 @@ struct RunSupervisor: Sendable {
     mutating func postpone(_ turn: Turn) {
         evictRun()
         longRuns = 0
-        checkLater(turn)
+        // The replay that gets the memory must be checked soon, because it keeps the memory until then.
+        checks = 0
+        // Without jitter, the runs that were postponed together would return together, and only one would continue.
+        checkAt = turn.now.advanced(by: postponements.nextWithJitter())
     }
 
     /// Drops the cached run. The next turn that needs the function replays it.
@@ -127,6 +133,7 @@ struct RunSupervisor: Sendable {
     /// Records that the function has processed its events and is waiting for steps.
     mutating func recordIdle(_ run: WorkflowRun) {
         isRetryingSuspension = false
+        postponements = RunSupervisor.firstPostponement
         checks = 0
         longRuns = 0
         run.isKnownToTakeLong = false

@@ -179,7 +179,7 @@ struct WorkflowExecution: Sendable {
             switch progress.state {
             case .ended(let result) where !hasMore:
                 return isCancelled ? .cancelled : .returned(result)
-            case .suspended(let error) where error.code == LoadedValueBudget.exhausted:
+            case .suspended(let error) where error.code == SiloBlobs.memoryExhausted:
                 supervisor.postpone(turn)
                 return nil
             case .suspended(let error):
@@ -201,7 +201,7 @@ struct WorkflowExecution: Sendable {
                     supervisor.checkAt = nil
                     guard let (signal, request) = try inbox.takeNext(for: steps.pending, turn: turn) else {
                         // The next event then replays the function, which loads its values again.
-                        if !run.loadedValues.mayStayWhileWaiting { supervisor.evictRun() }
+                        if !run.loadedValues.mayStayWhileIdle { supervisor.evictRun() }
                         return nil
                     }
                     try workflow.access.recordSignal(from: Caller(encoded: signal.caller))

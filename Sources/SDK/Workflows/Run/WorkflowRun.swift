@@ -1,5 +1,6 @@
 import DequeModule
 import OrchestraCore
+import OrchestraGrains
 
 #if canImport(Darwin)
     import Darwin
@@ -29,7 +30,7 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
 
     let environment: WorkflowEnvironment
     let mailbox = RunMailbox()
-    let loadedValues: LoadedValueBudget.Account
+    let loadedValues: BlobMemoryBudget.Account
     /// The threads that run the function. Without them, it runs on the thread of the turn.
     private let threads: WorkflowThreads?
     let watchdog: WorkflowWatchdog
@@ -76,8 +77,8 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
         self.validator = validator
         self.threads = threads
         self.watchdog = watchdog
-        loadedValues = LoadedValueBudget.Account(
-            in: environment.blobs.loadedValues, tenant: Tenant(owning: environment.id))
+        loadedValues = BlobMemoryBudget.Account(
+            in: environment.blobs.memory, tenant: Tenant(owning: environment.id), caller: environment.caller)
         now = startedAt
         random = fnv1a64(environment.id.utf8, seed: UInt64(truncatingIfNeeded: seed))
     }
@@ -281,7 +282,8 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     /// The function never sees a failure of the store, because it would not recur in a replay. The workflow is
     /// suspended and retried instead.
     ///
-    /// - Throws: `tooLarge` for a value that exceeds the limit of a blob, or ``RunEvicted`` after any other failure.
+    /// - Throws: `tooLarge` for a value that exceeds the limit of a blob or of a run, or ``RunEvicted`` after any
+    ///   other failure.
     func transfer(
         for key: String, _ body: @escaping @Sendable (TenantBlobs) async throws(OrchestraError) -> String
     ) throws -> String {

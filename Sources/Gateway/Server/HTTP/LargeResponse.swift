@@ -1,0 +1,45 @@
+import HTTPTypes
+import Hummingbird
+import NIOCore
+import OrchestraGrains
+
+extension Response {
+    /// Keeps an account open until the client has read the body, which stays in memory for that long.
+    ///
+    /// - Parameter channel: The client's connection. It is closed if the client stops reading.
+    mutating func keepUntilSent(_ account: BlobMemoryBudget.Account, on channel: any Channel) {
+        body = ResponseBody(contentLength: body.contentLength) { [body] writer in
+            defer { withExtendedLifetime(account) {} }
+            try await body.write(ChunkedWriter(base: writer, channel: channel))
+        }
+    }
+}
+
+/// Writes a body in small chunks. A single large write would be buffered at once, and would not wait for the client.
+private struct ChunkedWriter: ResponseBodyWriter {
+    private static let chunkSize = 256 << 10
+    /// The time in which the client must read a chunk. Otherwise it could keep its tenant's memory for ever.
+    private static let chunkTimeout = TimeAmount.seconds(30)
+
+    var base: any ResponseBodyWriter
+    let channel: any Channel
+
+    @concurrent mutating func write(_ buffer: ByteBuffer) async throws {
+        var remaining = buffer
+        while remaining.readableBytes > 0,
+            let chunk = remaining.readSlice(length: min(remaining.readableBytes, ChunkedWriter.chunkSize))
+        {
+            let timeout = channel.eventLoop.scheduleTask(in: ChunkedWriter.chunkTimeout) { [channel] in
+                channel.close(promise: nil)
+            }
+            defer { timeout.cancel() }
+            try await base.write(chunk)
+            // The next write waits for the client only if the event loop has already handled this one.
+            try await channel.eventLoop.submit {}.get()
+        }
+    }
+
+    @concurrent consuming func finish(_ trailingHeaders: HTTPFields?) async throws {
+        try await base.finish(trailingHeaders)
+    }
+}

@@ -1,0 +1,107 @@
+"""Tests that small requests that refer to large values cannot fill the memory of a node."""
+
+import http.client
+import json
+import os
+import socket
+import threading
+import time
+
+import psutil
+import pytest
+import scripted_model
+from channels import READ, ChannelCase
+from running import eventually, request
+
+
+class Model(scripted_model.Model):
+    """Answers slowly if it gets an image, and records how many images it has had at the same time."""
+
+    lock = threading.Lock()
+    active = 0
+    most_active = 0
+
+    def do_POST(self):
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        if b"image_url" in body:
+            self.look_at_image()
+        self.answer({"messages": [{"content": ""}], "stream": json.loads(body).get("stream")}, ["ok"], None)
+
+    def look_at_image(self):
+        with Model.lock:
+            Model.active += 1
+            Model.most_active = max(Model.most_active, Model.active)
+        # This pause lets the other requests arrive, unless the worker holds them back.
+        time.sleep(0.5)
+        with Model.lock:
+            Model.active -= 1
+
+
+@pytest.mark.cluster(
+    shared=False,
+    model=Model,
+    agent_files={"scribe": "instructions: You write."},
+    settings={"blobs.memory.bytes": 24 << 20},
+)
+class TestBlobMemory(ChannelCase):
+    def upload(self, user, size):
+        headers = {"Authorization": f"Bearer {user.key}", "Content-Type": "image/png"}
+        return request(self.cluster.gateway, "POST", "/v1/blobs", os.urandom(size), headers).body["id"]
+
+    def open_response(self, user, path):
+        """Sends a request, and returns the response, whose body has not been read."""
+        connection = http.client.HTTPConnection(self.cluster.gateway.removeprefix("http://"), timeout=60)
+        self.cleanup.callback(connection.close)
+        connection.connect()
+        # Otherwise the kernel could enlarge its buffer and accept the whole response.
+        connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 64 << 10)
+        connection.request("GET", path, headers={"Authorization": f"Bearer {user.key}"})
+        response = connection.getresponse()
+        self.cleanup.callback(response.close)
+        return response
+
+    def test_waiting_workflows_do_not_keep_their_large_inputs_in_memory(self):
+        ada = self.user("ada")
+        silo = psutil.Process(self.cluster.pids()["silo-1"])
+        before = silo.memory_info().rss
+        ids = [ada.start("Tagged", {"attributes": {}, "waits": True, "padding": "a" * 5_000_000}) for _ in range(40)]
+        for id in ids:
+            eventually("the workflow waits", lambda id=id: ada.get(f"/v1/workflows/{id}")["steps"], 120)
+        assert silo.memory_info().rss - before < 250 << 20
+        for id in ids:
+            ada.call("POST", f"/v1/workflows/{id}/signals/go", "on")
+        assert {ada.finish(id)["result"]["output"] for id in ids} == {"on 5000000"}
+
+    def test_tasks_with_large_attachments_take_turns(self):
+        ada = self.user("ada")
+        image = {"id": self.upload(ada, 5 << 20), "mediaType": "image/png"}
+        ids = [
+            ada.start("conversation", {"agent": "scribe", "input": "Look.", "attachments": [image]}) for _ in range(8)
+        ]
+        assert {ada.finish(id)["status"] for id in ids} == {"completed"}
+        # One request fits into the user's share, and another one overdraws the budget.
+        assert Model.most_active in (1, 2)
+
+    def test_long_transcripts_count_like_blobs(self):
+        mallory = self.user("mallory", f"{READ},workflows:manage")
+        # Each message is just too small for the blob store.
+        history = [{"role": "user", "content": "a" * 600_000}] * 10
+        mallory.start("conversation", {"agent": "scribe", "input": "Hi.", "history": history}, id="long")
+        assert mallory.finish("long")["status"] == "completed"
+        # One response fits into the user's share, and another one overdraws the budget.
+        assert [self.open_response(mallory, "/v1/conversations/long").status for _ in range(3)] == [200, 200, 503]
+
+    def test_unread_responses_delay_only_their_own_tenant(self):
+        mallory = self.user("mallory", f"{READ},workflows:manage")
+        mallory.finish(mallory.start("Tagged", {"attributes": {}, "padding": "a" * 20_000_000}, id="large"))
+        stranger = self.user("ada", tenant="other")
+        blob = self.upload(stranger, 20 << 20)
+
+        unread = self.open_response(mallory, "/v1/workflows/large/fixture")
+        assert unread.status == 200
+        refused = self.open_response(mallory, "/v1/workflows/large/fixture")
+        assert (refused.status, refused.getheader("Retry-After")) == (503, "1")
+        assert self.open_response(stranger, f"/v1/blobs/{blob}").status == 200
+
+        # The gateway disconnects the client that does not read.
+        eventually("the memory is free", lambda: mallory.send("GET", "/v1/workflows/large/fixture")[0] == 200, 120)

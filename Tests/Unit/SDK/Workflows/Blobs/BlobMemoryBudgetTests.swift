@@ -1,0 +1,88 @@
+import OrchestraCore
+import OrchestraGrains
+import OrchestraTestSupport
+import Synchronization
+import Testing
+
+@testable import OrchestraWorkflows
+
+@Suite(.timeLimit(.minutes(1))) struct BlobMemoryBudgetTests {
+    private let budget = BlobMemoryBudget(limit: 400, accountLimit: 2_000, maximumWait: .seconds(3_600))
+
+    /// Returns an account that has loaded some bytes.
+    private func account(
+        _ tenant: String, user: String? = nil, loading size: Int = 0, in other: BlobMemoryBudget? = nil
+    ) throws -> BlobMemoryBudget.Account {
+        let account = BlobMemoryBudget.Account(
+            in: other ?? budget, tenant: try #require(Tenant(tenant)),
+            caller: user.map { Caller(tenant: tenant, user: $0) } ?? .anonymous)
+        try #require(try account.reserveIfAvailable(size))
+        return account
+    }
+
+    @Test func aTenantHasItsShareAndOneOverdrawnAccount() throws {
+        let withinShare = try account("evil", loading: 150)
+        let overdrawn = try account("evil", loading: 150)
+        let third = try account("evil")
+        #expect(try !third.reserveIfAvailable(150))
+        #expect(try overdrawn.reserveIfAvailable(1_000))
+        withinShare.close()
+        #expect(try third.reserveIfAvailable(150))
+        overdrawn.close()
+    }
+
+    @Test func aUserLeavesAPartOfTheShareToColleagues() throws {
+        let accounts = try [150, 1_000].map { try account("acme", user: "mallory", loading: $0) }
+        #expect(try !account("acme", user: "mallory").reserveIfAvailable(1))
+        #expect(try account("acme", user: "ada").reserveIfAvailable(50))
+        withExtendedLifetime(accounts) {}
+    }
+
+    /// A silo's transfer blocks a thread that all tenants share, so it must not wait for the budget.
+    @Test func aRefusedTransferIsNotRetried() {
+        let attempts = Mutex(0)
+        _ = SiloBlobs().transfer(for: "~evil~large") { _ throws(OrchestraError) in
+            attempts.withLock { $0 += 1 }
+            throw OrchestraError(SiloBlobs.memoryExhausted, "There is no memory.")
+        }
+        #expect(attempts.withLock { $0 } == 1)
+    }
+
+    @Test func aFullBudgetDoesNotStopAnotherTenant() throws {
+        let others = try ["a", "a", "b", "b"].map { try account($0, loading: 200) }
+        #expect(try account("victim").reserveIfAvailable(1_000))
+        withExtendedLifetime(others) {}
+    }
+
+    @Test func anOverdrawnAccountLeavesTheShareToOthersAndCannotStayIdle() throws {
+        let large = try account("acme", loading: 100)
+        #expect(large.mayStayWhileIdle)
+        #expect(try large.reserveIfAvailable(1_000))
+        #expect(!large.mayStayWhileIdle)
+        #expect(try account("acme").reserveIfAvailable(200))
+        large.close()
+    }
+
+    @Test func oneAccountHasALimit() async throws {
+        let large = try account("acme", loading: 2_000)
+        await expectError(.tooLarge) { try await large.reserve(1) }
+    }
+
+    @Test func aReservationContinuesWhenAnotherAccountCloses() async throws {
+        let overdrawn = try account("acme", loading: 1_000)
+        let waiting = try account("acme")
+        async let reservation: Void = waiting.reserve(1_000)
+        await Task.yield()
+        overdrawn.close()
+        try await reservation
+        #expect(!waiting.isEmpty)
+    }
+
+    @Test func aReservationWaitsForALimitedTime() async throws {
+        let impatient = BlobMemoryBudget(limit: 400, maximumWait: .milliseconds(10))
+        let overdrawn = try account("acme", loading: 1_000, in: impatient)
+        let waiting = try account("acme", in: impatient)
+        await expectError(.overloaded) { try await waiting.reserve(1_000) }
+        overdrawn.close()
+    }
+}
