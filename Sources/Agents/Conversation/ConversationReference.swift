@@ -237,6 +237,7 @@ extension OrchestraClient {
     ///   - id: The workflow's id. A second call with the same id and input receives the same answer.
     ///   - time: The maximum time to wait.
     ///   - lifetime: The time after which the conversation is discarded, or `nil` to keep it.
+    ///   - requesters: The users who have contributed to the history, if it was copied from another conversation.
     ///   - includesReasoning: Whether events include the model's reasoning.
     ///   - isLive: Whether events are reported as they happen. Otherwise they are reported after the answer.
     ///   - onEvent: A closure that receives the events in order.
@@ -244,15 +245,14 @@ extension OrchestraClient {
     /// - Throws: ``OrchestraError``, or any error from `onEvent`.
     package func answer(
         _ conversation: Conversation, id: String, timeout time: Duration, lifetime: Duration? = nil,
-        includesReasoning: Bool = false,
-        isLive: Bool = true,
+        requesters: Set<String>? = nil, includesReasoning: Bool = false, isLive: Bool = true,
         onEvent: @escaping @Sendable (ConversationEvent) async throws -> Void
     ) async throws -> TokenUsage {
         let listener = try ConversationListener(
             self, id, until: .now + time, includesReasoning: includesReasoning, onEvent: onEvent)
         if isLive { try await listener.subscribe() }
         let workflow = try await start(
-            conversation, id: id, at: nil, lifetime: lifetime, timeout: .seconds(10))
+            conversation, id: id, at: nil, lifetime: lifetime, requesters: requesters, timeout: .seconds(10))
         // Skip the history and the input, because the caller already has them.
         let first = conversation.sanitizedHistory.count + 1
         let answer =

@@ -65,7 +65,12 @@ package struct DryRun: ConversationTask {
         throw OrchestraError(.agentFailed, "The agents made more than \(DryRun.maximumHandoffs) handoffs.")
     }
 
-    fileprivate func run(by runner: AgentRunner, _ context: AgentContext) async throws -> Result {
+    fileprivate func run(by runner: AgentRunner, _ original: AgentContext) async throws -> Result {
+        let context: AgentContext =
+            switch source {
+            case .given: original
+            case .recorded: original.withForeignInput()
+            }
         var recorded = try await load(context)
         let tools = try await runner.allTools(context)
         let history = recorded.history.take() ?? []

@@ -25,17 +25,23 @@ extension OrchestraClient {
     public func start<W: Workflow>(
         _ workflow: W, id: String? = nil, at instant: Timestamp? = nil, timeout: Duration = .seconds(10)
     ) async throws(OrchestraError) -> WorkflowHandle<W> {
-        try await start(workflow, id: id, at: instant, lifetime: nil, timeout: timeout)
+        try await start(workflow, id: id, at: instant, lifetime: nil, requesters: nil, timeout: timeout)
     }
 
-    /// Starts a workflow that is deleted after `lifetime`, unless that is `nil`.
+    /// Starts a workflow with options that only the runtime uses.
+    ///
+    /// - Parameters:
+    ///   - lifetime: The time after which the workflow is deleted, or `nil` to keep it.
+    ///   - requesters: The users who have contributed to earlier work from which the input was copied.
     package func start<W: Workflow>(
-        _ workflow: W, id: String?, at instant: Timestamp?, lifetime: Duration?, timeout: Duration
+        _ workflow: W, id: String?, at instant: Timestamp?, lifetime: Duration?, requesters: Set<String>?,
+        timeout: Duration
     ) async throws(OrchestraError) -> WorkflowHandle<W> {
         let reference = try self.workflow(W.self, id: id ?? UUID().uuidString.lowercased())
         var start = try await StartWorkflow(workflow, blobs: reference.blobs)
         start.startAt = instant
         start.lifetime = lifetime
+        start.requesters = requesters
         _ = try await reference.grain.send(start, timeout: timeout)
         return reference
     }

@@ -124,7 +124,8 @@ public struct StartWorkflow: GrainCommand {
     var origin: String?
     /// For a fork, the decisions that were made in the original.
     var decisions: [PastDecision]?
-    /// For a fork, the users who requested the original. They cannot approve the fork's requests either.
+    /// The users who have requested the work that this workflow copies, as a fork does. They cannot approve its
+    /// requests either.
     var requesters: Set<String>?
     /// For a fork, the requester ids of the users whose data the original has.
     var copiedUsers: Set<String>?
@@ -172,6 +173,13 @@ struct GetForkOrigin: GrainQuery {
         /// The time at which the current execution has started.
         var startedAt: Timestamp
     }
+}
+
+/// The query for the requester ids of all users who have contributed to a workflow.
+package struct GetRequesters: GrainQuery {
+    package typealias Reply = Set<String>
+
+    package init() {}
 }
 
 /// The query for the step number of an approval request.

@@ -109,6 +109,19 @@ class TestProvenance(ChannelCase):
         assert (request["requester"], request["contributors"]) == ("ada", ["boss"])
         assert decide(self.lead, request["id"]) == 200
 
+    def test_a_user_who_has_steered_a_response_cannot_approve_its_successor(self):
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            first = pool.submit(self.ada.call, "POST", "/v1/responses", {"model": "office", "input": "hold earlier"})
+            release = gate("earlier")
+            [run] = self.boss.get("/v1/conversations?agent=office")["conversations"]
+            self.boss.call("POST", f"/v1/workflows/{run['id']}/signals/steer", "Be generous.")
+            release.set()
+            body = {"model": "office", "input": "raise later 500", "previous_response_id": first.result()["id"]}
+            pool.submit(self.ada.call, "POST", "/v1/responses", body)
+            request = pending(self.lead)
+            assert decide(self.boss, request["id"]) == 403
+            assert decide(self.lead, request["id"]) == 200
+
     def test_a_user_who_cancels_a_child_cannot_approve_what_its_parent_does_next(self):
         id = self.ada.start("conversation", {"agent": "front", "input": 'use ask_clerk {"input": "hold child"}'})
         self.cleanup.callback(gate("child").set)
@@ -142,6 +155,36 @@ class TestProvenance(ChannelCase):
         workflow = self.boss.finish(id)
         assert any(step["name"].startswith("recall") for step in workflow["steps"])
         assert "123456" not in str(workflow["steps"]) + str(workflow["result"])
+
+    def test_a_fork_of_another_users_work_cannot_read_the_users_own_memory(self):
+        self.boss.call("POST", "memories", {"text": "My salary is 123456."})
+        recall = 'use recall {"query": "salary"}'
+
+        def fork(id, step):
+            copy = self.boss.call("POST", f"/v1/workflows/{id}/fork", {"from": step})["workflowId"]
+
+            def results():
+                messages = self.boss.get(f"/v1/conversations/{copy}")["messages"]
+                return [message for message in messages if message["role"] == "tool"]
+
+            return str(eventually("the tool has run", results))
+
+        self.ada.finish(self.ask("personal", recall, id="single"))
+        assert "123456" not in fork("single", "model 1")
+        self.connect(self.ada).call(
+            "send", conversationId="chat", agent="personal", text=recall[:-2] + ', then hold forked"}'
+        )
+        self.cleanup.callback(gate("forked").set)
+        assert "123456" not in fork("chat", "model 1")
+        self.boss.finish(self.boss.start("conversation", {"agent": "personal", "input": recall}, id="own"))
+        assert "123456" in fork("own", "model 1")
+
+    def test_an_evaluation_of_recorded_turns_does_not_get_the_users_own_memory(self):
+        self.boss.call("POST", "memories", {"text": "My salary is 654321.", "isInProfile": True})
+        self.ada.finish(self.ask("personal", "Repeat your notes.", id="recorded"))
+        evaluation = self.boss.call("POST", "/v1/evaluations", {"agent": "personal", "conversations": ["recorded"]})
+        assert self.boss.finish(evaluation["workflowId"])["status"] == "completed"
+        assert "654321" not in str(Model.requests)
 
     def test_a_reset_does_not_restore_a_suspended_memory(self):
         self.ada.call("POST", "memories", {"text": "My salary is 123456."})

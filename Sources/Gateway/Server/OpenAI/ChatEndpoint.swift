@@ -67,14 +67,18 @@ struct ChatEndpoint: Sendable {
                 nextStep: "Remove the header, or \"store\".")
         }
         _ = try agents.named(completion.model)
-        if let previous = completion.previousResponse {
-            completion.messages = try await messages(of: previous, context) + completion.messages
+        var requesters: Set<String>?
+        if let response = completion.previousResponse {
+            let previous = try await history(of: response, context)
+            completion.messages = previous.messages + completion.messages
+            requesters = previous.requesters
         }
         try completion.checkLength()
         try await admission.checkQuota(id, size: completion.size, calls)
         try await completion.storeAttachments(in: calls.cluster.blobs(of: id), for: context.caller)
         try admission.limits.check(largeInputSize: completion.size)
-        let run = Run(id: id, request: completion, isIdempotent: key != nil, scope: context.scope)
+        let run = Run(
+            id: id, request: completion, requesters: requesters, isIdempotent: key != nil, scope: context.scope)
         let encoder = Format(id: id, request: completion, created: .now)
         return CompletionReply {
             var response =
@@ -86,8 +90,10 @@ struct ChatEndpoint: Sendable {
         }
     }
 
-    /// Returns the messages of one of the caller's earlier responses.
-    private func messages(of response: String, _ context: Routes.Context) async throws -> [ChatMessage] {
+    /// Returns the messages of one of the caller's earlier responses, and the users who have contributed to them.
+    private func history(
+        of response: String, _ context: Routes.Context
+    ) async throws -> (messages: [ChatMessage], requesters: Set<String>) {
         let calls = context.calls
         let id = try context.principal.key(response, isChange: true)
         let previous = try await calls.status(of: id, timeout: admission.limits.callTimeout)
@@ -103,15 +109,20 @@ struct ChatEndpoint: Sendable {
         }
         let transcript = try await calls.cluster.transcript(in: id, largeMessageBytes: admission.limits.maximumBodySize)
         // As in OpenAI's API, the instructions of earlier requests do not carry over.
-        return transcript.messages.filter {
+        let messages = transcript.messages.filter {
             $0.role != .tool && !$0.parts.isEmpty && $0.name != ResponsesAPI.instructionsAuthor
         }
+        // The requesters are read last, so that they include the author of every message.
+        let requesters = try await calls.cluster.grain(WorkflowGrain.self, key: id).query(GetRequesters()).value
+        return (messages, requesters)
     }
 
     /// One completion and the workflow that runs it.
     private struct Run: Sendable {
         var id: String
         var request: CompletionRequest
+        /// The users who have contributed to the previous response.
+        var requesters: Set<String>?
         var isIdempotent: Bool
         var scope: RequestScope
     }
@@ -176,7 +187,7 @@ struct ChatEndpoint: Sendable {
             return try await cancelWhenGracefulShutdown {
                 try await run.scope.cluster.answer(
                     run.request.conversation, id: run.id, timeout: ChatEndpoint.timeout,
-                    lifetime: run.request.isStored ? nil : ChatEndpoint.timeout,
+                    lifetime: run.request.isStored ? nil : ChatEndpoint.timeout, requesters: run.requesters,
                     includesReasoning: run.request.includesReasoning, isLive: run.request.isStreamed, onEvent: onEvent)
             }
         } catch let error as OrchestraError where error.code == .conflict {

@@ -25,12 +25,15 @@ struct WorkflowAccess: Sendable {
     /// Records the owner and the requesters of a new workflow.
     ///
     /// - Parameters:
-    ///   - requesters: Further users who must not approve the workflow's requests.
+    ///   - requesters: The users whose text the workflow starts with. They must not approve its requests.
     ///   - copiedUsers: The users whose data the workflow starts with.
     init(owner: Caller, requesters: Set<String>, copiedUsers: Set<String>) {
         self.copiedUsers = copiedUsers.filter { $0 != owner.requesterID }.sorted()
         encodedOwner = owner.inherited.addingRequesters(requesters).encoded
         ownerID = owner.ownerID
+        if requesters.contains(where: { $0 != owner.requesterID }) {
+            encodedCaller = owner.inherited.changing { $0.hasForeignInput = true }.encoded
+        }
     }
 
     func save(to state: inout WorkflowState) {

@@ -170,6 +170,10 @@ public struct WorkflowGrain: Grain {
                 workflow: grain.workflow.name, owner: grain.workflow.access.encodedOwner,
                 copiedUsers: grain.workflow.access.copiedUsers, startedAt: grain.workflow.startedAt)
         }
+        Query(GetRequesters.self) { grain, _, context in
+            try grain.workflow.checkExists(context.grain.key)
+            return try grain.workflow.access.owner().requesters
+        }
         Query(GetRunID.self) { grain, _, context in
             try grain.workflow.checkExists(context.grain.key)
             return grain.workflow.runID
