@@ -34,25 +34,45 @@ struct ApprovalFeed: Sendable {
         return feeds
     }
 
-    /// Subscribes, or returns `false` if the server's tenant is over its quota. That must not stop the other servers,
-    /// and a subscription from an earlier start still works.
+    /// Subscribes, or returns `false` if that is refused, for example because the server's tenant is over its quota.
+    /// That must not stop the other servers, and a subscription from an earlier start still works.
     private func subscribe() async throws -> Bool {
         do {
             try await retryingOutages { try await session.subscribe(to: ["approval.*"], id: "approvals") }
             return true
-        } catch let error as OrchestraError where error.code == .quotaExceeded {
+        } catch let error as OrchestraError where !Task.isCancelled {
             bot.logger.warning("Could not subscribe to the approval requests of the server \(server): \(error.message)")
             return false
         }
     }
 
+    /// Follows the notifications until the task is cancelled.
+    ///
+    /// The server's tenant controls its inbox, so a failure to read it must not stop the bot, which all tenants share.
     func run() async throws {
         var cursor = start
         var isSubscribed = isSubscribed
+        var backoff = Backoff(minimum: .seconds(1), maximum: .seconds(60))
         while true {
             if !isSubscribed { isSubscribed = try await subscribe() }
-            let page = try await retryingOutages {
-                try await session.notifications(after: cursor, limit: 20, waitingUpTo: .seconds(30))
+            let page: UserSession.InboxPage
+            do {
+                page = try await retryingOutages {
+                    try await session.notifications(after: cursor, limit: 20, waitingUpTo: .seconds(30))
+                }
+                // The deletion of an empty inbox causes no error, so its subscription is renewed after each wait.
+                if page.cursor == 0 { isSubscribed = false }
+            } catch let error as OrchestraError where error.code == .invalidArgument && cursor > 0 {
+                // The cursor is beyond the end of the inbox, because that was deleted together with its subscription.
+                cursor = 0
+                isSubscribed = false
+                try await save(cursor)
+                continue
+            } catch let error as OrchestraError where !Task.isCancelled {
+                bot.logger.warning("Could not read the approval requests of the server \(server): \(error.message)")
+                // The pause keeps a lasting error from flooding the log.
+                try await Task.sleep(for: backoff.next())
+                continue
             }
             if page.missedCount > 0 {
                 bot.logger.warning("\(page.missedCount) approval notifications expired before they were posted")
@@ -65,8 +85,12 @@ struct ApprovalFeed: Sendable {
             }
             guard page.cursor != cursor else { continue }
             cursor = page.cursor
-            try await bot.send(BotState.SetCursor(name: cursorName, cursor: cursor), to: BotState.self, BotState.key)
+            try await save(cursor)
         }
+    }
+
+    private func save(_ cursor: Int) async throws {
+        try await bot.send(BotState.SetCursor(name: cursorName, cursor: cursor), to: BotState.self, BotState.key)
     }
 
     private func handle(_ entry: UserSession.InboxEntry) async throws {

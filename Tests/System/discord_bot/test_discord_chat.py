@@ -18,7 +18,7 @@ class TestChat(DeskCase):
     def desk(cls):
         with Desk(allows_content=True) as desk:
             discord = desk.discord
-            office = discord.add_guild()
+            office = cls.office = discord.add_guild()
             role = discord.add_role(office)
             cls.office_channel = discord.add_channel(office)
             cls.approvals_channel = discord.add_channel(office)
@@ -169,6 +169,20 @@ class TestChat(DeskCase):
         self.wait_for_answers(thread, f"Order {order} is refunded.")
         self.wait_for_decision(approval, "Approved")
         assert self.approvals(thread) == []
+
+    def test_deleting_the_inbox_of_a_server_does_not_stop_the_bot(self):
+        def request_and_reject():
+            order = self.new_order()
+            self.mention(self.new_user(), f"refund {order}", self.office_channel)
+            approval = self.wait_for_approval(self.approvals_channel, order)
+            self.assert_accepted(self.discord.press(approval, "Reject", self.office_lead))
+            self.wait_for_decision(approval, "Rejected")
+
+        request_and_reject()
+        administrator = self.create_key("administrator", "workflows:read,workflows:manage")
+        _, deletion = self.send(administrator, "DELETE", f"/v1/users/discord:server-{self.office}")
+        eventually("the deletion ends", lambda: self.workflow(deletion["workflowId"])["status"] == "completed")
+        request_and_reject()
 
     def test_a_decision_over_http_updates_the_message(self):
         order, thread, approval = self.request_refund(self.new_user())
