@@ -4,7 +4,10 @@ import OrchestraCore
 struct Chunker {
     /// The maximum size of a passage, in bytes. It is about the 256 tokens that small embedding models read.
     static let maximumSize = 1_000
+    /// The maximum number of passages. Each has its own title, so tiny sections need many times their size in memory.
+    static let maximumCount = 100_000
     private static let maximumTitleSize = 300
+    private static let maximumFrontMatterLines = 100
 
     /// The passages, in order.
     private(set) var chunks: [VectorDocument.Chunk] = []
@@ -17,26 +20,29 @@ struct Chunker {
     private var headings: [(level: Int, text: String)] = []
     /// The lines of the current paragraph or code block.
     private var block: [Line] = []
+    private var blockSize = 0
+    /// Whether the current block has become too large for one passage, so that its lines are added as they arrive.
+    private var isBlockSplit = false
     /// Whether the last passage may take more text, because no heading has followed it.
     private var isOpen = false
 
     /// Splits a file. Only a file whose name ends in `.md`, `.markdown` or `.mdx` has headings.
-    init(_ text: String, name: String) {
+    ///
+    /// - Throws: ``OrchestraError`` with `tooLarge` if the file has more than ``maximumCount`` passages.
+    init(_ text: String, name: String) throws(OrchestraError) {
         fileName = String(name.split(separator: "/").last ?? "")
-        let cleaned = text.utf8.contains(0) ? text.replacing("\0", with: " ") : text
-        var lines = cleaned.trimmingPrefix("\u{FEFF}")
-            .split(omittingEmptySubsequences: false) { $0 == "\n" || $0 == "\r\n" }
-            .enumerated().map { Line($0 + 1, $1) }[...]
+        let cleaned = (text.utf8.contains(0) ? text.replacing("\0", with: " ") : text).trimmingPrefix("\u{FEFF}")
         let isMarkdown = [".md", ".markdown", ".mdx"].contains(where: name.lowercased().hasSuffix)
-        if isMarkdown { readFrontMatter(&lines) }
+        let frontMatterLines = isMarkdown ? readFrontMatter(of: cleaned) : 0
         var fence: Substring?
-        for line in lines {
+        for line in Chunker.lines(of: cleaned).dropFirst(frontMatterLines) {
+            guard chunks.count <= Chunker.maximumCount else { break }
             let content = line.text.drop { $0 == " " }
             if let opening = fence {
-                block.append(line)
+                addToBlock(line)
                 if content.hasPrefix(opening), content.allSatisfy({ $0 == opening.first || $0 == " " }) { fence = nil }
             } else if isMarkdown, let opening = Chunker.fence(in: content) {
-                block.append(line)
+                addToBlock(line)
                 fence = opening
             } else if isMarkdown, let heading = heading(in: line.text) {
                 endBlock()
@@ -48,12 +54,32 @@ struct Chunker {
             } else if content.allSatisfy(\.isWhitespace) {
                 endBlock()
             } else {
-                block.append(line)
+                addToBlock(line)
             }
         }
         endBlock()
+        guard chunks.count <= Chunker.maximumCount else {
+            throw OrchestraError(
+                .tooLarge, "The document \"\(name)\" has more than \(Chunker.maximumCount) passages.",
+                nextStep: "Split it into several documents.")
+        }
         // A file that has only headings must still be found.
         if chunks.isEmpty, !headings.isEmpty { add(title[...], line: 1, separator: "") }
+    }
+
+    /// Returns the lines of a text one at a time. An array of short lines would need many times the size of the text.
+    private static func lines(of text: Substring) -> some Sequence<Line> {
+        let bytes = text.utf8
+        var number = 0
+        return sequence(state: Optional(bytes.startIndex)) { next -> Line? in
+            guard let start = next else { return nil }
+            let newline = bytes[start...].firstIndex(of: UInt8(ascii: "\n"))
+            next = newline.map(bytes.index(after:))
+            var line = bytes[start..<(newline ?? bytes.endIndex)]
+            if newline != nil, line.last == UInt8(ascii: "\r") { line = line.dropLast() }
+            number += 1
+            return (number, Substring(line))
+        }
     }
 
     private var title: String {
@@ -79,10 +105,12 @@ struct Chunker {
         return (mark == "=" ? 1 : 2, String(block.removeLast().text).trimmingWhiteSpace())
     }
 
-    private mutating func readFrontMatter(_ lines: inout ArraySlice<Line>) {
-        guard lines.first?.text == "---",
-            let end = lines.dropFirst().prefix(100).firstIndex(where: { $0.text == "---" })
-        else { return }
+    /// Reads the front matter, and returns the number of lines that it takes.
+    private mutating func readFrontMatter(of text: Substring) -> Int {
+        let lines = Array(Chunker.lines(of: text).prefix(Chunker.maximumFrontMatterLines + 1))
+        guard lines.first?.text == "---", let end = lines.dropFirst().firstIndex(where: { $0.text == "---" }) else {
+            return 0
+        }
         for line in lines[1..<end] where line.text.utf8.count <= KnowledgeDocument.maximumMetadataSize {
             guard let match = line.text.prefixMatch(of: /([A-Za-z0-9_-]+):\s/),
                 let value = Chunker.scalar(line.text[match.range.upperBound...])
@@ -90,7 +118,7 @@ struct Chunker {
             frontMatter[String(match.1)] = value
         }
         // Text between two horizontal rules is not front matter.
-        if !frontMatter.isEmpty { lines = lines[(end + 1)...] }
+        return frontMatter.isEmpty ? 0 : end + 1
     }
 
     /// Returns a YAML value without its quotes and its comment, or `nil` if it is empty.
@@ -105,23 +133,31 @@ struct Chunker {
         return trimmed.isEmpty ? nil : trimmed
     }
 
-    /// Adds the current block. It is split only if it does not fit into a passage of its own.
-    private mutating func endBlock() {
-        let lines = exchange(&block, with: [])
-        guard let first = lines.first else { return }
-        guard lines.reduce(0, { $0 + $1.text.utf8.count + 1 }) > Chunker.maximumSize else {
-            return add(lines.map(\.text).joined(separator: "\n")[...], line: first.number, separator: "\n\n")
-        }
-        for line in lines {
+    /// Adds a line to the current block. A block is split only if it does not fit into a passage of its own.
+    private mutating func addToBlock(_ line: Line) {
+        block.append(line)
+        blockSize += line.text.utf8.count + 1
+        guard blockSize > Chunker.maximumSize else { return }
+        for line in exchange(&block, with: []) {
             var rest = line.text
+            var separator = isBlockSplit ? "\n" : "\n\n"
+            isBlockSplit = true
             repeat {
                 let piece = Chunker.prefix(of: rest)
-                let separator =
-                    piece.startIndex > line.text.startIndex ? "" : line.number == first.number ? "\n\n" : "\n"
                 add(piece, line: line.number, separator: separator)
+                separator = ""
                 rest = Substring(rest.utf8[piece.endIndex...])
             } while !rest.isEmpty
         }
+    }
+
+    private mutating func endBlock() {
+        if let first = block.first {
+            add(block.map(\.text).joined(separator: "\n")[...], line: first.number, separator: "\n\n")
+        }
+        block = []
+        blockSize = 0
+        isBlockSplit = false
     }
 
     /// Returns as much of a line as fits into a passage, up to the end of a sentence or a word if possible.

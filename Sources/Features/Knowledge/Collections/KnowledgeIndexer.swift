@@ -120,7 +120,7 @@ struct KnowledgeIndexer {
 
     private func index(_ documents: [KnowledgeDocument]) async throws -> KnowledgeUpdate.Report {
         let info = try await info()
-        let files = try documents.map(KnowledgeIndexer.parts)
+        let files = try await runBlocking { try documents.map(KnowledgeIndexer.parts) }
         let stored = try await store.versions(of: files.joined().map(\.id), in: collection.indexName(info))
         let changed = files.map { $0.filter { stored[$0.id] != $0.version } }
         var report = try await write(Array(changed.joined()), to: info)
@@ -130,7 +130,7 @@ struct KnowledgeIndexer {
     }
 
     private static func parts(of document: KnowledgeDocument) throws -> [VectorDocument] {
-        let chunker = Chunker(document.text, name: document.name)
+        let chunker = try Chunker(document.text, name: document.name)
         var metadata = document.metadata
         for (key, value) in chunker.frontMatter.sorted(by: { $0.key < $1.key })
         where metadata[key] == nil
