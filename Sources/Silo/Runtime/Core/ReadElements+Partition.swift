@@ -30,7 +30,11 @@ extension ReadElements {
     func answer(_ record: GrainStateRecord?, _ elements: [Bytes]) -> Result<GrainCallReply?, OrchestraError> {
         let count = TurnLists(lists: record?.lists ?? []).count(of: list)
         var text = Bytes(#"{"count":\#(count),"first":\#(first),"elements":["#.utf8)
-        text += elements.joined(separator: [UInt8(ascii: ",")])
+        // `joined(separator:)` would copy one byte at a time.
+        for (index, element) in elements.enumerated() {
+            if index > 0 { text.append(UInt8(ascii: ",")) }
+            text += element
+        }
         text += Bytes("]}".utf8)
         return .success(GrainCallReply(version: UInt64(clamping: record?.version ?? 0), payload: text))
     }
