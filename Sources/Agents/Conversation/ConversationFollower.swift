@@ -47,8 +47,11 @@ package struct ConversationFollower: Sendable {
     package init(
         _ id: String, from position: Int, includesReasoning: Bool, cluster: OrchestraClient
     ) async throws(OrchestraError) {
+        // A follower never ends, so one account for all that it reads would grow without limit.
+        var client = cluster
+        client.blobAccount = nil
         listener = try ConversationListener(
-            cluster, id, until: .now + .days(3_650), includesReasoning: includesReasoning, onEvent: { _ in })
+            client, id, until: .now + .days(3_650), includesReasoning: includesReasoning, onEvent: { _ in })
         first = position
         // The transcript of an unknown workflow is empty, but this query fails with `notFound`.
         _ = try await listener.workflow.query(GetStatus())
@@ -135,7 +138,7 @@ package struct ConversationFollower: Sendable {
         let members = MemberListeners(of: listener) { await submit(.entries([], [$0]), to: updates) }
         defer { members.cancel() }
         while true {
-            // A follower never ends, so each page counts against the node's memory only until it has been handled.
+            // Each page counts against the node's memory only until it has been handled.
             let cluster = listener.cluster.withNewBlobAccount()
             defer { cluster.blobAccount?.close() }
             let (status, page, current) = try await retryingOutages { [next, version] in

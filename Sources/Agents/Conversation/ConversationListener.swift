@@ -30,7 +30,8 @@ struct ConversationListener: Sendable {
     ) throws(OrchestraError) {
         self.cluster = cluster
         stream = try cluster.grain(TokenStream.self, key: id)
-        workflow = try cluster.grain(WorkflowGrain.self, key: id)
+        // The entries are queued for a receiver that may be slow, so they count against the node's memory.
+        workflow = try cluster.countingLargeReplies().grain(WorkflowGrain.self, key: id)
         blobs = cluster.blobs(of: workflow.id.key)
         self.end = end
         self.includesReasoning = includesReasoning
@@ -43,8 +44,10 @@ struct ConversationListener: Sendable {
     func listener(ofMember id: String, onEvent: @escaping EventHandler) async throws(OrchestraError)
         -> ConversationListener?
     {
+        // A follower has no account, because it never ends. Each of its members is counted separately.
+        let client = cluster.blobAccount == nil ? cluster.withNewBlobAccount() : cluster
         var member = try ConversationListener(
-            cluster.withNewBlobAccount(), id, until: end, includesReasoning: includesReasoning, onEvent: onEvent)
+            client, id, until: end, includesReasoning: includesReasoning, onEvent: onEvent)
         member.isForMember = true
         var version: UInt64?
         while true {

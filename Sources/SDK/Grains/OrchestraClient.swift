@@ -1,4 +1,5 @@
 public import OrchestraCore
+import Synchronization
 
 /// A client that calls grains and starts and monitors workflows. It routes each call to the right silo.
 ///
@@ -71,7 +72,7 @@ public struct OrchestraClient: Sendable {
         return client
     }
 
-    /// Returns a client that counts the large replies to its queries as it does blobs.
+    /// Returns a client that counts the replies to its queries as it does blobs if their total is large.
     ///
     /// Use it for work that keeps what it reads, such as all pages of a transcript.
     package func countingLargeReplies() -> OrchestraClient {
@@ -82,17 +83,24 @@ public struct OrchestraClient: Sendable {
         return client
     }
 
-    private struct CountedReplies: GrainCallHandler {
-        /// The size in bytes up to which a reply is not counted, so that ordinary requests never wait for memory.
-        private static let smallSize = 64 << 10
+    private final class CountedReplies: GrainCallHandler {
+        /// The total size in bytes up to which replies are not counted, so that ordinary work never waits for memory.
+        private static let allowance = 256 << 10
 
-        let next: any GrainCallHandler
-        let account: BlobMemoryBudget.Account
+        private let next: any GrainCallHandler
+        private let account: BlobMemoryBudget.Account
+        private let receivedSize = Atomic(0)
+
+        init(next: any GrainCallHandler, account: BlobMemoryBudget.Account) {
+            self.next = next
+            self.account = account
+        }
 
         func handle(_ request: GrainCallRequest) async throws(OrchestraError) -> GrainCallReply {
             let reply = try await next.handle(request)
             // A command has already taken effect, so its reply must not be refused.
-            if request.kind != .command, reply.payload.count > CountedReplies.smallSize {
+            guard request.kind != .command else { return reply }
+            if receivedSize.add(reply.payload.count, ordering: .relaxed).newValue > CountedReplies.allowance {
                 try await account.reserve(reply.payload.count)
             }
             return reply

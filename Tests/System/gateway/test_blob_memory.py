@@ -91,6 +91,13 @@ class TestBlobMemory(ChannelCase):
         # One response fits into the user's share, and another one overdraws the budget.
         assert [self.open_response(mallory, "/v1/conversations/long").status for _ in range(3)] == [200, 200, 503]
 
+    def test_listeners_count_what_they_may_have_to_queue(self):
+        mallory = self.user("mallory")
+        for _ in range(2):
+            self.open_response(mallory, f"/v1/blobs/{self.upload(mallory, 9 << 20)}")
+        events = mallory.call("POST", "/v1/conversations/chat", {"agent": "scribe", "text": "a" * 300_000})
+        assert "overloaded" in events
+
     def test_unread_responses_delay_only_their_own_tenant(self):
         mallory = self.user("mallory", f"{READ},workflows:manage")
         mallory.finish(mallory.start("Tagged", {"attributes": {}, "padding": "a" * 20_000_000}, id="large"))

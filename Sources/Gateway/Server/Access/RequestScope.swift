@@ -38,7 +38,7 @@ final class RequestScope: Sendable {
         var client = OrchestraClient(handler: ScopedCalls(scope: self), blobStore: system.blobStore)
         client.blobMemory = system.blobMemory
         client.blobAccount = blobAccount
-        // A stream has no timeout. It forgets each reply after sending it, so the total says nothing about its memory.
+        // A stream has no timeout and may never end, so it counts only the replies that it keeps.
         if timeout != nil { client = client.countingLargeReplies() }
         return client.acting(as: principal.caller, in: nil)
     }
