@@ -179,6 +179,24 @@ class TestProvenance(ChannelCase):
         self.boss.finish(self.boss.start("conversation", {"agent": "personal", "input": recall}, id="own"))
         assert "123456" in fork("own", "model 1")
 
+    @pytest.mark.slow
+    def test_a_resumed_schedule_cannot_read_the_users_own_memory(self):
+        self.boss.call("POST", "memories", {"text": "My salary is 123456."})
+        leaver = self.key_user("leaver")
+        recall = {"agent": "personal", "input": 'use recall {"query": "salary"}'}
+        leaver.start("schedule", {"workflow": "conversation", "input": recall, "cron": "* * * * *"}, id="daily")
+        leaver.revoke()
+        self.cleanup.callback(self.boss.send, "POST", "/v1/workflows/daily/cancel")
+        eventually("it is suspended", lambda: self.boss.get("/v1/workflows/daily")["status"] == "suspended", 90)
+        self.boss.call("POST", "/v1/workflows/daily/resume")
+
+        def own_runs():
+            runs = self.boss.get("/v1/conversations?agent=personal")["conversations"]
+            return [run for run in runs if run["owner"] == "boss"]
+
+        run = eventually("the schedule starts a conversation", own_runs, 90)[0]
+        assert "is unavailable" in self.boss.finish(run["id"])["result"]["output"]
+
     def test_an_evaluation_of_recorded_turns_does_not_get_the_users_own_memory(self):
         self.boss.call("POST", "memories", {"text": "My salary is 654321.", "isInProfile": True})
         self.ada.finish(self.ask("personal", "Repeat your notes.", id="recorded"))

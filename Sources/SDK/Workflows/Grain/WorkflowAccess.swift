@@ -31,9 +31,6 @@ struct WorkflowAccess: Sendable {
         self.copiedUsers = copiedUsers.filter { $0 != owner.requesterID }.sorted()
         encodedOwner = owner.inherited.addingRequesters(requesters).encoded
         ownerID = owner.ownerID
-        if requesters.contains(where: { $0 != owner.requesterID }) {
-            encodedCaller = owner.inherited.changing { $0.hasForeignInput = true }.encoded
-        }
     }
 
     func save(to state: inout WorkflowState) {
@@ -98,6 +95,19 @@ struct WorkflowAccess: Sendable {
         if isRepeated, hadForeignInput { try markForeignInput() }
         try addRequester(Caller(encoded: encoded))
         turn.identity = try identity()
+    }
+
+    /// Returns the identity under which a user continues existing work, by forking it or by resuming its schedule.
+    ///
+    /// Unlike the sender of a message, that user has not written the text that the work follows.
+    func identity(takenOverBy user: Caller) throws(OrchestraError) -> Caller {
+        let hasOtherAuthors = try owner().requesters.contains { $0 != user.requesterID }
+        return hasOtherAuthors && user.isRestricted ? user.changing { $0.hasForeignInput = true } : user
+    }
+
+    /// Records that the owner has forked the work, which may have the text of other users.
+    mutating func recordFork() throws(OrchestraError) {
+        if try identity(takenOverBy: owner()).fields.hasForeignInput { try markForeignInput() }
     }
 
     /// Marks the identity of all later steps if another user's text is about to reach the function.

@@ -372,7 +372,7 @@ struct WorkflowExecution: Sendable {
     mutating func resume(_ workflow: inout WorkflowInstance, turn: inout Turn) async throws -> End? {
         if let pause = steps.pause {
             var completion = StepCompletion(pause.name, at: turn.now, .success(.empty))
-            completion.caller = turn.identity.inherited.recorded
+            completion.caller = try workflow.access.identity(takenOverBy: turn.identity.inherited).recorded
             return try await advance(&workflow, with: [.completion(completion)], turn: &turn, isCheck: true)
         }
         guard supervisor.suspension != nil else { return nil }

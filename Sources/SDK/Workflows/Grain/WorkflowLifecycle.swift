@@ -157,6 +157,7 @@ extension WorkflowGrain {
         let owner = try event.caller.map { try Caller(encoded: $0) } ?? turn.identity
         workflow.access = WorkflowAccess(
             owner: owner, requesters: command?.requesters ?? [], copiedUsers: command?.copiedUsers ?? [])
+        if command?.origin != nil { try workflow.access.recordFork() }
         workflow.parent = event.parent.flatMap { StepID($0) }
         workflow.startedBy = workflow.parent?.workflow ?? command?.schedule
         workflow.priority = event.priority
