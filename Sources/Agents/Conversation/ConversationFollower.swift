@@ -135,6 +135,7 @@ package struct ConversationFollower: Sendable {
         var version: UInt64? = nil
         var approvals = PendingApprovalFeed(listener.workflow)
         var reportedDelay: String?
+        let key = listener.workflow.id.key
         let members = MemberListeners(of: listener) { await submit(.entries([], [$0]), to: updates) }
         defer { members.cancel() }
         while true {
@@ -145,8 +146,9 @@ package struct ConversationFollower: Sendable {
                 // The status is read first, so that no entry can follow a status that is final.
                 let (status, current) = try await listener.workflow.query(
                     GetStatus(), timeout: .seconds(30), newerThan: version)
-                var page = try await listener.workflow.elements(of: ConversationEntry.list, from: next).page
-                page.elements = try await cluster.blobs(of: listener.workflow.id.key).loadingMessages(
+                let workflow = try cluster.countingLargeReplies().acrossTenants.grain(WorkflowGrain.self, key: key)
+                var page = try await workflow.elements(of: ConversationEntry.list, from: next).page
+                page.elements = try await cluster.blobs(of: key).loadingMessages(
                     of: page.elements, limit: ConversationFollower.maximumLoadedSize)
                 return (status, page, current)
             }
