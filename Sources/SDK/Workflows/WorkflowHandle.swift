@@ -325,9 +325,10 @@ extension GrainReference<WorkflowGrain> {
         }
         let known = reusable.map { earlier in
             var result = earlier.completion
-            // The fork must not run under the identity of a user who sent a message to the original.
             result.fingerprint = earlier.request.fingerprint
+            // The fork must not run under the identity of a user who sent a message to the original.
             result.caller = nil
+            result.sender = nil
             return result
         }
         let decisions = PastDecision.all(

@@ -18,6 +18,7 @@ AGENT_FILES = {
     "office": "team: sequential\nmembers: [scribe, clerk]",
     "panel": "team: sequential\nmembers: [{person: editor, group: lead}, clerk]",
     "personal": "instructions: You delegate.\nmemory: user\ntools:\n  - agent: clerk",
+    "crew": "team: sequential\nmembers: [scribe, personal, {person: editor, group: lead}]",
     "front": "instructions: You delegate.\ntools:\n  - agent: clerk",
     "metered": "instructions: You cost money.\nbudget: {limit: 0.05, period: 30d}",
     "capped": "instructions: You cost money.\nbudget: {limit: 0.000001, perTenant: true}",
@@ -37,6 +38,12 @@ class Model(scripted_model.Model):
             Model.gates.setdefault(pause[1], threading.Event()).wait(60)
         if messages[-1]["role"] == "tool" and (command := re.search(r"use \w+ \{.*\}", text)):
             return super().script([{"role": "user", "content": command[0]}])
+        if (
+            "You delegate" in messages[0]["content"]
+            and messages[-1]["role"] != "tool"
+            and "Look it up" in str(messages)
+        ):
+            return super().script([{"role": "user", "content": 'use recall {"query": "salary"}'}])
         commands = re.findall(r"raise \w+ \d+", str(messages))
         if "You are a clerk" in messages[0]["content"] and commands and messages[-1]["role"] != "tool":
             return super().script([{"role": "user", "content": commands[-1]}])
@@ -219,6 +226,35 @@ class TestProvenance(ChannelCase):
         release.set()
         say(self.ada, "chat", "personal", "hello")
         assert "123456" not in str(self.boss.get("/v1/conversations/chat"))
+
+    def test_a_signal_that_a_reset_repeats_keeps_its_sender(self):
+        self.ada.call("POST", "memories", {"text": "My salary is 123456."})
+        self.connect(self.ada).call("send", conversationId="chat", agent="crew", text="hold repeated")
+        release = gate("repeated")
+        self.boss.call("POST", "/v1/workflows/chat/signals/steer", "Look it up.")
+        release.set()
+        first = pending(self.lead)["id"]
+        self.boss.call("POST", "/v1/workflows/chat/reset", {"to": "message"})
+        eventually("the turn is repeated", lambda: pending(self.lead)["id"] != first)
+        transcript = str(self.boss.get("/v1/conversations/chat"))
+        assert "is unavailable" in transcript
+        assert "123456" not in transcript
+
+    def test_a_fork_that_is_reset_to_its_message_keeps_its_user(self):
+        self.connect(self.boss).call("send", conversationId="chat", agent="clerk", text="raise forked 500")
+        pending(self.lead)
+        fork = self.boss.call("POST", "/v1/workflows/chat/fork", {"from": "model 1"})["workflowId"]
+
+        def request_of_fork(other_than=None):
+            def find():
+                requests = self.lead.get("/v1/approvals")
+                return [each for each in requests if each["workflowId"] == fork and each["id"] != other_than]
+
+            return eventually("the fork needs an approval", find)[0]
+
+        first = request_of_fork()
+        self.boss.call("POST", f"/v1/workflows/{fork}/reset", {"to": "message"})
+        assert request_of_fork(other_than=first["id"])["requester"] == "boss"
 
     def test_a_listener_learns_of_an_approval_below_an_agent_tool(self):
         socket = self.connect(self.ada)

@@ -117,7 +117,7 @@ struct SignalInbox: Sendable {
         let entry = try turn.journalEntry(unread.entry)
         if case .signalReceived(let signal) = entry { return signal }
         var signal = DeliverSignal(unread.name, text: entry?.completion?.value ?? .empty)
-        signal.caller = entry?.completion?.caller
+        signal.caller = entry?.completion?.caller ?? entry?.completion?.sender
         return signal
     }
 }

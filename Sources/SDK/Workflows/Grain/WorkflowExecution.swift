@@ -204,7 +204,12 @@ struct WorkflowExecution: Sendable {
                         if !run.loadedValues.mayStayWhileIdle { supervisor.evictRun() }
                         return nil
                     }
-                    try workflow.access.recordSignal(from: Caller(encoded: signal.caller))
+                    if let sender = signal.caller {
+                        try workflow.access.recordSignal(from: Caller(encoded: sender))
+                    } else {
+                        // A fork has inherited the signal, so anyone may have written it.
+                        try workflow.access.markForeignInput()
+                    }
                     turn.identity = try workflow.access.identity()
                     results = [.completion(StepCompletion(signal, for: request, at: turn.now))]
                 }

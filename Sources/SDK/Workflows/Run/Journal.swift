@@ -249,6 +249,9 @@ package struct StepCompletion: Codable, Sendable {
     var privateValue: String?
     /// The encoded identity under which the following steps run.
     var caller: String?
+    /// The encoded identity that has sent the step's signal, unless it is the ``caller``. A reset delivers the signal
+    /// again with this identity.
+    var sender: String?
     /// For a result that a fork inherits, the ``StepRequest/fingerprint`` of the step that produced it.
     var fingerprint: String?
     /// Whether the result comes from before a reset or fork.
@@ -273,7 +276,8 @@ package struct StepCompletion: Codable, Sendable {
     /// Creates the result of a step that receives a signal.
     init(_ signal: DeliverSignal, for request: StepRequest, at now: Timestamp) {
         self.init(request.name, at: now, .success(signal.text))
-        if request.adoptsCaller == true { caller = signal.caller ?? Caller.anonymous.recorded }
+        // An unknown sender leaves the identity unchanged. It must not become the anonymous caller, who is trusted.
+        if request.adoptsCaller == true { caller = signal.caller } else { sender = signal.caller }
     }
 
     var value: Payload? { if case .success(let value) = outcome { value } else { nil } }
