@@ -63,6 +63,8 @@ final class Transfer: @unchecked Sendable {
         ccurl_set_pointer(handle, CURLOPT_ERRORBUFFER, errorText)
         // Without this option, libcurl uses SIGALRM to time out name resolution.
         ccurl_set_long(handle, CURLOPT_NOSIGNAL, 1)
+        // Otherwise a timeout during name resolution waits for the resolver, on the thread that all transfers share.
+        ccurl_set_long(handle, CURLOPT_QUICK_EXIT, 1)
         ccurl_set_string(handle, CURLOPT_PROTOCOLS_STR, "http,https")
         ccurl_set_string(handle, CURLOPT_NOPROXY, noProxy)
         if let file = Transfer.trustedRoots { ccurl_set_string(handle, CURLOPT_CAINFO, file) }

@@ -1,12 +1,14 @@
 """Sends hostile ids and oversized or deeply nested values to every operation of the OpenAPI document."""
 
 import json
+import os
 
 import psutil
 import pytest
 import route_table
 from channels import ChannelCase, key_user, quote
 from route_table import RECEIVER, TEXT
+from running import eventually
 
 # These limits apply to the sum of all nodes. They leave room for a debug build on a slow machine.
 MAXIMUM_CPU_SECONDS = 3
@@ -117,3 +119,21 @@ class TestHostileInput(ChannelCase):
                 self.attack(
                     f"{description} in {text[:150]}", operation, url, text.replace(f'"{VALUE}"', value).encode()
                 )
+
+
+@pytest.mark.cluster(shared=False)
+class TestSlowNameResolution(ChannelCase):
+    @pytest.fixture
+    def cluster_options(self, channel_options, tmp_path):
+        # Before glibc looks up a name without dots, it reads this file. A pipe without a writer blocks it for ever.
+        os.mkfifo(tmp_path / "aliases")
+        environment = channel_options["environment"] | {"HOSTALIASES": str(tmp_path / "aliases")}
+        return channel_options | {"environment": environment}
+
+    def test_a_webhook_host_that_never_resolves_delays_no_model_request(self):
+        mallory = self.user("mallory")
+        subscription = mallory.subscribe("workflow.completed", url="http://unanswered/hook")
+        mallory.finish(mallory.start("Tagged", {"attributes": {}}))
+        eventually("the attempt times out", lambda: "timed out" in str(mallory.deliveries(subscription)).lower())
+        ada = self.user("ada", tenant="other")
+        assert ada.finish(ada.start("conversation", {"agent": "clerk", "input": "Hi."}))["status"] == "completed"
