@@ -315,8 +315,8 @@ extension GrainReference<WorkflowGrain> {
         let original = try await self.query(GetForkOrigin(), timeout: timeout).value
         let owner = try Caller(encoded: original.owner)
         var entries = try await journal(from: 0, timeout: timeout)
-        // The requesters are read after the journal, so that they include the author of every entry.
-        let requesters = try await self.query(GetRequesters(), timeout: timeout).value
+        // The provenance is read after the journal, so that it includes the author of every entry.
+        let provenance = try await self.query(GetProvenance(), timeout: timeout).value
         // Entries before the last start entry belong to earlier executions.
         entries.removeFirst(entries.lastIndex { $0.input != nil } ?? 0)
         // An approval authorizes one execution, and the new workflow has no written entries yet.
@@ -336,7 +336,7 @@ extension GrainReference<WorkflowGrain> {
         let start = StartWorkflow(
             workflow: original.workflow, input: input ?? entries.first?.input ?? .empty,
             known: known, inputIsStored: input == nil, origin: "\(self.id.key)/\(step)",
-            decisions: decisions, requesters: requesters,
+            decisions: decisions, requesters: provenance.requesters, hasForeignInput: provenance.hasForeignInput,
             copiedUsers: Set(original.copiedUsers + [owner.requesterID].compactMap(\.self)), target: target)
         let key = try Tenant(owning: self.id.key).resolve(id ?? UUID().uuidString.lowercased())
         let new = GrainReference(id: try GrainID(type: WorkflowGrain.type, key: key), handler: handler)

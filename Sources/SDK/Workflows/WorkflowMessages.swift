@@ -127,6 +127,8 @@ public struct StartWorkflow: GrainCommand {
     /// The users who have requested the work that this workflow copies, as a fork does. They cannot approve its
     /// requests either.
     var requesters: Set<String>?
+    /// For a fork, whether another user's text has reached the original.
+    var hasForeignInput: Bool?
     /// For a fork, the requester ids of the users whose data the original has.
     var copiedUsers: Set<String>?
     /// The id of the schedule that starts the workflow, and whose deletion deletes it.
@@ -175,9 +177,14 @@ struct GetForkOrigin: GrainQuery {
     }
 }
 
-/// The query for the requester ids of all users who have contributed to a workflow.
-package struct GetRequesters: GrainQuery {
-    package typealias Reply = Set<String>
+/// The query for who has contributed to a workflow. A copy of its work must keep this information.
+package struct GetProvenance: GrainQuery {
+    package struct Reply: Codable, Sendable {
+        /// The requester ids of the users who have asked for the work.
+        package var requesters: Set<String>
+        /// Whether another user's text has reached the current work. An approver's note adds no requester.
+        var hasForeignInput: Bool
+    }
 
     package init() {}
 }

@@ -36,6 +36,8 @@ class Model(scripted_model.Model):
             Model.gates.setdefault(text, threading.Event()).wait(60)
         if messages[-1]["role"] == "tool" and (pause := re.search(r"then (hold \w+)", str(messages[-2]))):
             Model.gates.setdefault(pause[1], threading.Event()).wait(60)
+        if "You are a clerk" in messages[0]["content"] and messages[-1]["role"] == "tool" and "use recall" in text:
+            return [text], None
         if messages[-1]["role"] == "tool" and (command := re.search(r"use \w+ \{.*\}", text)):
             return super().script([{"role": "user", "content": command[0]}])
         if (
@@ -185,6 +187,17 @@ class TestProvenance(ChannelCase):
         assert "123456" not in fork("chat", "model 1")
         self.boss.finish(self.boss.start("conversation", {"agent": "personal", "input": recall}, id="own"))
         assert "123456" in fork("own", "model 1")
+
+    def test_a_fork_does_not_restore_a_memory_that_a_note_has_suspended(self):
+        self.boss.call("POST", "memories", {"text": "My salary is 123456."})
+        id = self.boss.start(
+            "conversation", {"agent": "personal", "input": 'use ask_clerk {"input": "raise noted 500"}'}
+        )
+        rejection = {"decision": "reject", "note": 'use recall {"query": "salary"}'}
+        self.lead.call("POST", f"/v1/approvals/{quote(pending(self.lead)['id'])}", rejection)
+        self.boss.finish(id)
+        fork = self.boss.call("POST", f"/v1/workflows/{id}/fork", {"from": "model 2"})["workflowId"]
+        assert "is unavailable" in self.boss.finish(fork)["result"]["output"]
 
     @pytest.mark.slow
     def test_a_resumed_schedule_cannot_read_the_users_own_memory(self):

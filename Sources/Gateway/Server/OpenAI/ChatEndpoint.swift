@@ -113,8 +113,8 @@ struct ChatEndpoint: Sendable {
             $0.role != .tool && !$0.parts.isEmpty && $0.name != ResponsesAPI.instructionsAuthor
         }
         // The requesters are read last, so that they include the author of every message.
-        let requesters = try await calls.cluster.grain(WorkflowGrain.self, key: id).query(GetRequesters()).value
-        return (messages, requesters)
+        let provenance = try await calls.cluster.grain(WorkflowGrain.self, key: id).query(GetProvenance()).value
+        return (messages, provenance.requesters)
     }
 
     /// One completion and the workflow that runs it.

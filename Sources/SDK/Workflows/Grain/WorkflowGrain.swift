@@ -170,9 +170,12 @@ public struct WorkflowGrain: Grain {
                 workflow: grain.workflow.name, owner: grain.workflow.access.encodedOwner,
                 copiedUsers: grain.workflow.access.copiedUsers, startedAt: grain.workflow.startedAt)
         }
-        Query(GetRequesters.self) { grain, _, context in
+        Query(GetProvenance.self) { grain, _, context in
             try grain.workflow.checkExists(context.grain.key)
-            return try grain.workflow.access.owner().requesters
+            let access = grain.workflow.access
+            return GetProvenance.Reply(
+                requesters: try access.owner().requesters, hasForeignInput: try access.identity().fields.hasForeignInput
+            )
         }
         Query(GetRunID.self) { grain, _, context in
             try grain.workflow.checkExists(context.grain.key)

@@ -158,6 +158,7 @@ extension WorkflowGrain {
         workflow.access = WorkflowAccess(
             owner: owner, requesters: command?.requesters ?? [], copiedUsers: command?.copiedUsers ?? [])
         if command?.origin != nil { try workflow.access.recordFork() }
+        if command?.hasForeignInput == true { try workflow.access.markForeignInput() }
         workflow.parent = event.parent.flatMap { StepID($0) }
         workflow.startedBy = workflow.parent?.workflow ?? command?.schedule
         workflow.priority = event.priority

@@ -37,7 +37,7 @@ extension WorkflowGrain: BuiltInGrain {
             .query(GetEvents.self, if: allows(.read)),
             .query(GetQueryValue.self, if: allows(.read)),
             .query(GetRunID.self, if: allows(.read)),
-            .query(GetRequesters.self, if: allows(.read)),
+            .query(GetProvenance.self, if: allows(.read)),
             .query(FindApproval.self, if: allows(.read)),
             .query(GetLineage.self, if: allowsWaiting),
             .query(GetPendingApprovals.self, if: allowsWaiting),
