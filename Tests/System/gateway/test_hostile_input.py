@@ -1,7 +1,10 @@
 """Sends hostile ids and oversized or deeply nested values to every operation of the OpenAPI document."""
 
+import contextlib
 import json
 import os
+import socket
+import threading
 
 import psutil
 import pytest
@@ -135,5 +138,40 @@ class TestSlowNameResolution(ChannelCase):
         subscription = mallory.subscribe("workflow.completed", url="http://unanswered/hook")
         mallory.finish(mallory.start("Tagged", {"attributes": {}}))
         eventually("the attempt times out", lambda: "timed out" in str(mallory.deliveries(subscription)).lower())
+        ada = self.user("ada", tenant="other")
+        assert ada.finish(ada.start("conversation", {"agent": "clerk", "input": "Hi."}))["status"] == "completed"
+
+
+@pytest.mark.cluster(shared=False)
+class TestEndlessHandshake(ChannelCase):
+    @pytest.fixture
+    def listener(self):
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            listener.settimeout(60)
+            yield listener
+
+    @pytest.fixture
+    def cluster_options(self, channel_options, listener):
+        hosts = {"webhooks.internal.hosts": f"127.0.0.1:{listener.getsockname()[1]}"}
+        return channel_options | {"settings": channel_options["settings"] | hosts}
+
+    def test_an_endless_handshake_of_a_webhook_delays_no_model_request(self, listener):
+        mallory = self.user("mallory")
+        mallory.subscribe("workflow.completed", url=f"https://127.0.0.1:{listener.getsockname()[1]}/hook")
+        mallory.finish(mallory.start("Tagged", {"attributes": {}}))
+        connection = self.cleanup.enter_context(listener.accept()[0])
+        connection.recv(65_536)
+        # OpenSSL skips these records for as long as more of them arrive.
+        records = bytes.fromhex("160303000100") * 40_000
+        connection.sendall(records)
+        is_done = threading.Event()
+        self.cleanup.callback(is_done.set)
+
+        def flood():
+            with contextlib.suppress(OSError):
+                while not is_done.is_set():
+                    connection.sendall(records)
+
+        threading.Thread(target=flood, daemon=True).start()
         ada = self.user("ada", tenant="other")
         assert ada.finish(ada.start("conversation", {"agent": "clerk", "input": "Hi."}))["status"] == "completed"
