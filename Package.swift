@@ -435,6 +435,9 @@ let package = Package(
             ], path: "Membership/Network"),
         tests("Membership", ["OrchestraCore", "OrchestraMembership"], path: "Membership/Protocol"),
         tests("Placement", ["OrchestraCore", "OrchestraPlacement"], path: "Placement"),
+        tests(
+            "Sessions", ["OrchestraCore", "OrchestraHTTPClient", "OrchestraSessions", "OrchestraTestSupport"],
+            path: "Features/Sessions"),
         tests("Discord", ["OrchestraCore", "OrchestraDiscord"], path: "Gateway/Discord"),
         tests(
             "Gateway",

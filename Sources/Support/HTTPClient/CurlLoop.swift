@@ -26,6 +26,7 @@ final class CurlLoop: @unchecked Sendable {
     private let multi: UnsafeMutableRawPointer
     private let inbox = Mutex(Inbox())
     private let noProxy: String
+    private let watchdog = SocketWatchdog()
     private var active: [UnsafeMutableRawPointer: Transfer] = [:]
     /// The idle easy handles that are available for reuse.
     private var idleHandles: [UnsafeMutableRawPointer] = []
@@ -150,7 +151,7 @@ final class CurlLoop: @unchecked Sendable {
         }
         active[handle] = transfer
         do throws(HTTPError) {
-            try transfer.prepare(handle, userAgent: configuration.userAgent, noProxy: noProxy)
+            try transfer.prepare(handle, userAgent: configuration.userAgent, noProxy: noProxy, watchdog: watchdog)
             let status = curl_multi_add_handle(multi, handle)
             guard status == CURLM_OK else {
                 throw HTTPError(.other, "\(transfer.name): \(String(cString: curl_multi_strerror(status)))")

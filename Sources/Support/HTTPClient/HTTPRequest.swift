@@ -12,10 +12,13 @@ public struct HTTPRequest: Sendable {
     public var connectTimeout: Duration
     /// The timeout for the whole request, including the response body.
     public var timeout: Duration
-    /// Whether the request must use a new connection. The default is `false`.
+    /// Whether the request must use a new HTTP/1.1 connection, which ends with the request. The default is `false`.
     ///
     /// If a reused connection closes before the response arrives, libcurl resends the request even if the server has
     /// already processed it. A new connection prevents that.
+    ///
+    /// Also set it for a server that you do not trust. Such a server can keep the client's thread busy, which delays
+    /// the client's other requests. With its own connection, it cannot do so for longer than ``timeout`` and a second.
     public var needsNewConnection = false
     /// Whether the request may be sent to loopback, private and link-local addresses. The default is `true`.
     ///

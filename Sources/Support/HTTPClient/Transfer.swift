@@ -17,6 +17,8 @@ final class Transfer: @unchecked Sendable {
     private let errorText: UnsafeMutablePointer<CChar>
     private var parser = ResponseHeadParser()
     private var abortError: HTTPError?
+    /// The watchdog of a request that has its own connection, and the time at which it shuts the connection down.
+    private var supervision: (watchdog: SocketWatchdog, deadline: ContinuousClock.Instant)?
 
     init(_ request: HTTPRequest, receiver: any ResponseReceiver) {
         self.request = request
@@ -34,6 +36,11 @@ final class Transfer: @unchecked Sendable {
     private static let trustedRoots = ProcessInfo.processInfo.environment["SSL_CERT_FILE"].flatMap {
         $0.isEmpty ? nil : $0
     }
+
+    /// The time for which a client keeps the trusted roots, which take tens of milliseconds to load.
+    private static let trustedRootsLifetimeSeconds = 60
+    /// The time by which the watchdog's deadline is later than libcurl's, so that libcurl reports ordinary timeouts.
+    private static let watchdogDelay = Duration.seconds(1)
 
     /// The method and the URL without credentials or query, for use in error messages.
     var name: String {
@@ -55,7 +62,9 @@ final class Transfer: @unchecked Sendable {
     // MARK: On the client's thread
 
     /// Sets the request's options on an easy handle.
-    func prepare(_ handle: UnsafeMutableRawPointer, userAgent: String, noProxy: String) throws(HTTPError) {
+    func prepare(
+        _ handle: UnsafeMutableRawPointer, userAgent: String, noProxy: String, watchdog: SocketWatchdog
+    ) throws(HTTPError) {
         headerList = try makeHeaderList(userAgent: userAgent)
         self.handle = handle
         let me = Unmanaged.passUnretained(self).toOpaque()
@@ -67,16 +76,21 @@ final class Transfer: @unchecked Sendable {
         ccurl_set_long(handle, CURLOPT_QUICK_EXIT, 1)
         ccurl_set_string(handle, CURLOPT_PROTOCOLS_STR, "http,https")
         ccurl_set_string(handle, CURLOPT_NOPROXY, noProxy)
-        if let file = Transfer.trustedRoots { ccurl_set_string(handle, CURLOPT_CAINFO, file) }
+        setTrustedRoots(handle)
         ccurl_set_long(handle, CURLOPT_SUPPRESS_CONNECT_HEADERS, 1)
         ccurl_set_long(handle, CURLOPT_TCP_NODELAY, 1)
         ccurl_set_long(handle, CURLOPT_CONNECTTIMEOUT_MS, Transfer.milliseconds(request.connectTimeout))
         ccurl_set_long(handle, CURLOPT_TIMEOUT_MS, Transfer.milliseconds(request.timeout))
-        if request.needsNewConnection { ccurl_set_long(handle, CURLOPT_FRESH_CONNECT, 1) }
+        if request.needsNewConnection { useOwnConnection(handle, watchdog: watchdog) }
         if let signature = request.awsSignature {
             ccurl_set_string(handle, CURLOPT_AWS_SIGV4, "aws:amz:\(signature.region):s3")
             ccurl_set_string(handle, CURLOPT_USERNAME, signature.accessKey)
             ccurl_set_string(handle, CURLOPT_PASSWORD, signature.secretKey)
+        }
+        ccurl_set_pointer(handle, CURLOPT_OPENSOCKETDATA, me)
+        ccurl_set_open_socket(handle) { context, _, address in
+            guard let context, let address else { return -1 }
+            return Unmanaged<Transfer>.fromOpaque(context).takeUnretainedValue().openSocket(to: address)
         }
         if !request.allowsInternalAddresses { rejectInternalAddresses(handle) }
         ccurl_set_list(handle, CURLOPT_HTTPHEADER, headerList)
@@ -100,6 +114,10 @@ final class Transfer: @unchecked Sendable {
 
     /// Reports the outcome of the transfer to the receiver.
     func finish(_ code: CURLcode) {
+        // libcurl takes the watchdog's shutdown for a lost connection, or even for the end of the body.
+        let isOverdue = supervision.map { $0.deadline <= .now } ?? false
+        let code = isOverdue ? CURLE_OPERATION_TIMEDOUT : code
+        if isOverdue { errorText[0] = 0 }
         receiver.finish(code == CURLE_OK ? nil : error(code))
         handle = nil
     }
@@ -109,20 +127,50 @@ final class Transfer: @unchecked Sendable {
         handle = nil
     }
 
+    private func setTrustedRoots(_ handle: UnsafeMutableRawPointer) {
+        if let file = Transfer.trustedRoots { ccurl_set_string(handle, CURLOPT_CAINFO, file) }
+        guard Transfer.trustedRoots != nil || ccurl_has_default_roots_file(handle) else { return }
+        // With its default directory, libcurl would also trust the system's roots, and would not cache the file.
+        ccurl_set_string(handle, CURLOPT_CAPATH, nil)
+        ccurl_set_long(handle, CURLOPT_CA_CACHE_TIMEOUT, Transfer.trustedRootsLifetimeSeconds)
+    }
+
+    /// Gives the request a connection that no other request uses, and that the watchdog ends after the timeout.
+    private func useOwnConnection(_ handle: UnsafeMutableRawPointer, watchdog: SocketWatchdog) {
+        let timeout = Duration.milliseconds(Transfer.milliseconds(request.timeout))
+        supervision = (watchdog, .now + timeout + Transfer.watchdogDelay)
+        ccurl_set_long(handle, CURLOPT_FRESH_CONNECT, 1)
+        ccurl_set_long(handle, CURLOPT_FORBID_REUSE, 1)
+        // Other requests could join an HTTP/2 connection.
+        ccurl_set_long(handle, CURLOPT_HTTP_VERSION, Int(CURL_HTTP_VERSION_1_1))
+        // libcurl can close a socket after its transfer has ended, so the callback refers only to the watchdog.
+        ccurl_set_pointer(handle, CURLOPT_CLOSESOCKETDATA, Unmanaged.passUnretained(watchdog).toOpaque())
+        ccurl_set_close_socket(handle) { context, socket in
+            guard let context else { return 1 }
+            Unmanaged<SocketWatchdog>.fromOpaque(context).takeUnretainedValue().close(socket)
+            return 0
+        }
+    }
+
+    /// Opens a socket for libcurl. Returns -1 if that fails or the request may not connect to the address.
+    private func openSocket(to address: UnsafeMutablePointer<curl_sockaddr>) -> Int32 {
+        // Check before connecting, so that the errors do not reveal which internal ports are open.
+        if !request.allowsInternalAddresses {
+            var text = [CChar](repeating: 0, count: 128)
+            guard ccurl_address_text(address, &text, Int32(text.count)) != 0 else { return -1 }
+            let numeric = String(decoding: text.prefix { $0 != 0 }.map(UInt8.init(bitPattern:)), as: UTF8.self)
+            guard isAllowed(numeric) else { return -1 }
+        }
+        let socket = ccurl_open_socket(address)
+        if socket >= 0, let supervision { supervision.watchdog.watch(socket, until: supervision.deadline) }
+        return socket
+    }
+
     /// Checks addresses instead of the host name, because DNS can return any address at any time.
     private func rejectInternalAddresses(_ handle: UnsafeMutableRawPointer) {
         let me = Unmanaged.passUnretained(self).toOpaque()
         // A proxy would hide the address of the server.
         ccurl_set_string(handle, CURLOPT_NOPROXY, "*")
-        // Check before connecting, so that the errors do not reveal which internal ports are open.
-        ccurl_set_pointer(handle, CURLOPT_OPENSOCKETDATA, me)
-        ccurl_set_open_socket(handle) { context, _, address in
-            var text = [CChar](repeating: 0, count: 128)
-            guard let context, ccurl_address_text(address, &text, Int32(text.count)) != 0 else { return -1 }
-            let transfer = Unmanaged<Transfer>.fromOpaque(context).takeUnretainedValue()
-            let numeric = String(decoding: text.prefix { $0 != 0 }.map(UInt8.init(bitPattern:)), as: UTF8.self)
-            return transfer.isAllowed(numeric) ? ccurl_open_socket(address) : -1
-        }
         // Check again before sending, because the request can reuse a connection that another request opened.
         ccurl_set_pointer(handle, CURLOPT_PREREQDATA, me)
         ccurl_set_before_request(handle) { context, address, _, _, _ in

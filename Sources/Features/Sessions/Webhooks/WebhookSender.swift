@@ -1,6 +1,6 @@
 import OrchestraCore
 import OrchestraGrains
-package import OrchestraHTTPClient
+import OrchestraHTTPClient
 package import OrchestraWorkflows
 
 /// The activity that makes one attempt to deliver a notification to a webhook.
@@ -27,11 +27,10 @@ package struct WebhookSender: Sendable {
     }
 
     private let policy: WebhookPolicy
-    private let http: HTTPClient
+    private let clients = WebhookClients()
 
-    package init(policy: WebhookPolicy, http: HTTPClient) {
+    package init(policy: WebhookPolicy) {
         self.policy = policy
-        self.http = http
     }
 
     package var activity: Activity<WebhookDelivery, Outcome> { WebhookSender.makeActivity(attempt) }
@@ -61,8 +60,7 @@ package struct WebhookSender: Sendable {
             return .failed(reason: error.wholeMessage, retryAfter: nil)
         }
         do throws(HTTPError) {
-            // Only the head is read. Releasing the stream ends a response that is large or never finishes.
-            return WebhookSender.outcome(of: try await http.stream(request).head)
+            return WebhookSender.outcome(of: try await clients.send(request, for: Tenant(owning: delivery.session)))
         } catch {
             if error.kind == .cancelled { throw CancellationError() }
             // The message of the client would reveal the internal address.
@@ -81,7 +79,11 @@ package struct WebhookSender: Sendable {
             ("Content-Type", "application/json"), ("webhook-id", delivery.id), ("webhook-timestamp", timestamp),
             ("webhook-signature", signatures.joined(separator: " ")),
         ]
-        return HTTPRequest(method: "POST", url: webhook.url, headers: headers, body: body, timeout: requestTimeout)
+        var request = HTTPRequest(
+            method: "POST", url: webhook.url, headers: headers, body: body, timeout: requestTimeout)
+        // The receiver is not trusted, so it must not keep a connection after its attempt.
+        request.needsNewConnection = true
+        return request
     }
 
     private static func outcome(of response: HTTPResponseHead) -> Outcome {

@@ -24,12 +24,8 @@ extension Node {
         let slots = handlers.reduce(0) {
             $0 + AgentWorkerConfiguration.concurrency(of: $1, configured: concurrency)
         }
-        let httpConfiguration = HTTPClient.Configuration(maximumConcurrentRequests: 4 * slots + 1_024)
-        let http = HTTPClient(httpConfiguration)
-        // A client has one thread. Users choose the receivers of webhooks, so those must not share it with models.
-        let webhookHTTP = HTTPClient(httpConfiguration)
-        let webhooks = TaskHandler(
-            WebhookSender(policy: context.configuration.webhookPolicy, http: webhookHTTP).activity)
+        let http = HTTPClient(HTTPClient.Configuration(maximumConcurrentRequests: 4 * slots + 1_024))
+        let webhooks = TaskHandler(WebhookSender(policy: context.configuration.webhookPolicy).activity)
         handlers = handlers.map { $0.name == webhooks.name ? webhooks : $0 }
         let generation = try context.nextGeneration()
         let membership = try context.makeMembership(
@@ -90,7 +86,6 @@ extension Node {
             close: {
                 for (_, server) in servers { await server.close() }
                 await http.close()
-                await webhookHTTP.close()
             })
     }
 

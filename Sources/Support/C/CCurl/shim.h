@@ -2,6 +2,7 @@
 #include <curl/curl.h>
 #include <fcntl.h>
 #include <netdb.h>
+#include <stdbool.h>
 
 // libcurl's option setters and getters are variadic. Swift cannot call them, so these functions wrap them.
 
@@ -28,6 +29,14 @@ static inline CURLcode ccurl_set_before_request(CURL *handle, curl_prereq_callba
 }
 static inline CURLcode ccurl_set_open_socket(CURL *handle, curl_opensocket_callback value) {
     return (curl_easy_setopt)(handle, CURLOPT_OPENSOCKETFUNCTION, value);
+}
+static inline CURLcode ccurl_set_close_socket(CURL *handle, curl_closesocket_callback value) {
+    return (curl_easy_setopt)(handle, CURLOPT_CLOSESOCKETFUNCTION, value);
+}
+/// Returns whether libcurl was built with the path of a file that has the system's trusted roots.
+static inline bool ccurl_has_default_roots_file(CURL *handle) {
+    char *path = NULL;
+    return (curl_easy_getinfo)(handle, CURLINFO_CAINFO, &path) == CURLE_OK && path != NULL;
 }
 /// Opens a socket as libcurl would. `address` is the argument of its callback.
 static inline curl_socket_t ccurl_open_socket(struct curl_sockaddr *address) {

@@ -102,6 +102,21 @@ import Testing
     @Test(arguments: ["8.8.8.8", "100.128.0.1", "172.32.0.1", "2001:db8::1", "::ffff:8.8.8.8", "64:ff9b::808:808"])
     func recognizesPublicAddress(_ address: String) { #expect(!InternalAddress.contains(address)) }
 
+    @Test func aRequestsOwnConnectionEndsWithIt() async throws {
+        let server = try ScriptedServer { _, connection in
+            connection.respond(200, "x")
+            return true
+        }
+        let client = HTTPClient()
+        var request = HTTPRequest(url: server.url)
+        request.needsNewConnection = true
+        _ = try await client.send(request)
+        _ = try await client.send(HTTPRequest(url: server.url))
+        #expect(server.connections == 2)
+        await client.close()
+        server.stop()
+    }
+
     @Test func reusesConnections() async throws {
         let server = try ScriptedServer { _, connection in
             connection.respond(200, "x")
