@@ -4,13 +4,10 @@ package import OrchestraCore
 /// A queue of commands that are waiting for their turns, bounded by count and by size.
 package struct CallMailbox: Sendable {
     private var calls: Deque<PendingCall> = []
-    private var bytes = 0
-    private let maximumCount: Int
-    private let maximumBytes: Int
+    private var capacity: Capacity
 
     package init(maximumCount: Int, maximumBytes: Int) {
-        self.maximumCount = maximumCount
-        self.maximumBytes = maximumBytes
+        capacity = Capacity(maximumCount: maximumCount, maximumBytes: maximumBytes)
     }
 
     package var isEmpty: Bool { calls.isEmpty }
@@ -18,23 +15,23 @@ package struct CallMailbox: Sendable {
 
     /// Adds a command to the queue.
     ///
-    /// - Throws: ``OrchestraError`` with `overloaded` if the mailbox is full.
+    /// - Throws: ``OrchestraError`` with `overloaded` if the mailbox, or the tenant's share of it, is full.
     package mutating func add(_ call: PendingCall) throws(OrchestraError) {
-        guard calls.count < maximumCount, bytes + call.size <= maximumBytes || calls.isEmpty else {
+        guard capacity.acquire(bytes: call.size, for: call.request.grain.holder) else {
             throw OrchestraError(
                 .overloaded,
-                "The partition of \(call.request.grain) already has \(calls.count) queued commands (\(bytes) bytes).",
+                "The partition of \(call.request.grain) already has \(calls.count) queued commands "
+                    + "(\(capacity.bytes) bytes).",
                 nextStep: "Try again later.")
         }
         calls.append(call)
-        bytes += call.size
     }
 
     /// Removes and returns the oldest calls whose callers are still waiting.
     package mutating func dequeue(maximum: Int) -> [PendingCall] {
         var taken: [PendingCall] = []
         while taken.count < maximum, let call = calls.popFirst() {
-            bytes -= call.size
+            release(call)
             if !call.isAnswered { taken.append(call) }
         }
         return taken
@@ -43,9 +40,20 @@ package struct CallMailbox: Sendable {
     /// Removes and returns the calls that have expired or were cancelled. Their turns have not started.
     package mutating func removeExpired(at now: ContinuousClock.Instant) -> [PendingCall] {
         guard calls.contains(where: { $0.deadline <= now || $0.isAnswered }) else { return [] }
-        let expired = calls.filter { $0.deadline <= now || $0.isAnswered }
-        calls.removeAll { $0.deadline <= now || $0.isAnswered }
-        bytes = calls.reduce(0) { $0 + $1.size }
-        return Array(expired)
+        // A call can be cancelled at any moment, so each one is examined only once.
+        var expired: [PendingCall] = []
+        for call in exchange(&calls, with: []) {
+            if call.deadline <= now || call.isAnswered {
+                release(call)
+                expired.append(call)
+            } else {
+                calls.append(call)
+            }
+        }
+        return expired
+    }
+
+    private mutating func release(_ call: PendingCall) {
+        capacity.release(bytes: call.size, for: call.request.grain.holder)
     }
 }

@@ -55,9 +55,9 @@ package struct InMemoryActivations: Sendable {
     }
 
     private var activations: [GrainID: Activation] = [:]
-    /// The number of queued and running commands.
-    package private(set) var callCount = 0
-    private var callBytes = 0
+    private var grainCapacity: Capacity
+    /// Counts the queued and running commands.
+    private var callCapacity: Capacity
     private var lastTurn: UInt64 = 0
     /// The highest version of any grain.
     private var lastVersion: UInt64 = 0
@@ -68,20 +68,22 @@ package struct InMemoryActivations: Sendable {
 
     /// The interval between scans for cancelled calls. Each scan visits every grain.
     private static let scanInterval = Duration.milliseconds(50)
-    private let limits: GrainLimits
 
     package init(limits: GrainLimits) {
-        self.limits = limits
+        grainCapacity = Capacity(maximumCount: limits.maximumInMemoryGrains)
+        callCapacity = Capacity(maximumCount: limits.maximumQueuedCalls, maximumBytes: limits.maximumQueuedCallBytes)
     }
 
     package var count: Int { activations.count }
+    /// The number of queued and running commands.
+    package var callCount: Int { callCapacity.count }
 
     /// Starts a turn that runs inline on the thread that received its call.
     ///
     /// - Returns: The turn, or `nil` if the grain is busy or a new grain would exceed the limit.
     package mutating func begin(here grain: GrainID, at now: ContinuousClock.Instant) -> Start? {
         guard let place = activations.index(forKey: grain) else {
-            guard activations.count < limits.maximumInMemoryGrains else { return nil }
+            guard grainCapacity.acquire(for: grain.holder) else { return nil }
             let start = begin(grain, call: nil, value: nil)
             activations[grain] = Activation(running: Running(turn: start.turn), lastUsed: now)
             return start
@@ -98,24 +100,21 @@ package struct InMemoryActivations: Sendable {
     /// - Throws: ``OrchestraError`` with `overloaded` if there are too many grains or calls.
     package mutating func add(_ call: PendingCall, at now: ContinuousClock.Instant) throws(OrchestraError) -> Start? {
         let grain = call.request.grain
-        guard callCount < limits.maximumQueuedCalls,
-            callBytes + call.size <= limits.maximumQueuedCallBytes || callCount == 0
-        else {
+        guard callCapacity.acquire(bytes: call.size, for: grain.holder) else {
             throw OrchestraError(
                 .overloaded,
                 "The in-memory grains in the partition of \(grain) already have \(callCount) pending commands "
-                    + "(\(callBytes) bytes).",
+                    + "(\(callCapacity.bytes) bytes).",
                 nextStep: "Try again later.")
         }
         let place = activations.index(forKey: grain)
-        guard place != nil || activations.count < limits.maximumInMemoryGrains else {
+        guard place != nil || grainCapacity.acquire(for: grain.holder) else {
+            release(call)
             throw OrchestraError(
                 .overloaded,
-                "The partition of \(grain) has reached its limit of \(activations.count) in-memory grains.",
+                "The partition of \(grain) already has \(activations.count) in-memory grains.",
                 nextStep: "Delete the grains that are no longer needed, or lower the idle time.")
         }
-        callCount += 1
-        callBytes += call.size
         earliestDeadline = min(earliestDeadline ?? call.deadline, call.deadline)
         guard let place else {
             let start = begin(grain, call: call, value: nil)
@@ -193,7 +192,9 @@ package struct InMemoryActivations: Sendable {
         for (grain, activation) in affected.sorted(by: { $0.key.description < $1.key.description }) {
             let over = activation.waiting.filter(isOver)
             if !over.isEmpty {
-                activations[grain]?.waiting.removeAll(where: isOver)
+                // Another call may have been cancelled since. It stays, so that the next scan releases its capacity.
+                let identities = Set(over.map(ObjectIdentifier.init))
+                activations[grain]?.waiting.removeAll { identities.contains(ObjectIdentifier($0)) }
                 waiting += over
             }
             if let running = activation.running, activation.isRunning(isOver) {
@@ -213,9 +214,9 @@ package struct InMemoryActivations: Sendable {
     ///
     /// - Returns: The number of evicted grains.
     package mutating func collect(idleSince instant: ContinuousClock.Instant) -> Int {
-        let before = activations.count
-        activations = activations.filter { !$0.value.isIdle || $0.value.lastUsed > instant }
-        return before - activations.count
+        let idle = activations.filter { $0.value.isIdle && $0.value.lastUsed <= instant }.keys
+        for grain in idle { remove(grain) }
+        return idle.count
     }
 
     /// Removes all grains and commands.
@@ -228,15 +229,19 @@ package struct InMemoryActivations: Sendable {
         let waiting = ordered.flatMap(\.waiting)
         let begun = ordered.compactMap(\.running)
         activations = [:]
-        callCount = 0
-        callBytes = 0
+        grainCapacity.releaseAll()
+        callCapacity.releaseAll()
         earliestDeadline = nil
         return (waiting, begun)
     }
 
     private mutating func release(_ call: PendingCall) {
-        callCount -= 1
-        callBytes -= call.size
+        callCapacity.release(bytes: call.size, for: call.request.grain.holder)
+    }
+
+    private mutating func remove(_ grain: GrainID) {
+        activations[grain] = nil
+        grainCapacity.release(for: grain.holder)
     }
 
     /// Starts a grain's next turn unless one is running. Removes the grain if it has no state and no queued calls.
@@ -245,7 +250,7 @@ package struct InMemoryActivations: Sendable {
     {
         guard activations.values[place].running == nil else { return nil }
         guard let call = activations.values[place].waiting.popFirst() else {
-            if activations.values[place].value == nil { activations.remove(at: place) }
+            if activations.values[place].value == nil { remove(activations[place].key) }
             return nil
         }
         let start = begin(call.request.grain, call: call, value: activations.values[place].value)

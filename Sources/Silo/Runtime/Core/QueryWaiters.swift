@@ -16,26 +16,28 @@ package struct QueryWaiters: Sendable {
     private var forCommit: [GrainID: [QueryWait]] = [:]
     private var forPositions: [(wait: QueryWait, positions: [String: Int64])] = []
     private var forServing: [QueryWait] = []
-    package private(set) var count = 0
+    private var capacity: Capacity
     /// The time of the next scan for expired queries, or `nil` to scan at the next tick.
     package private(set) var nextScan: ContinuousClock.Instant?
-    private let limit: Int
+    /// The end of the pause that follows a scan.
+    private var earliestScan: ContinuousClock.Instant?
 
     package init(limit: Int) {
-        self.limit = limit
+        capacity = Capacity(maximumCount: limit)
     }
+
+    package var count: Int { capacity.count }
 
     /// Adds a waiting query.
     ///
-    /// - Throws: ``OrchestraError`` with `overloaded` if the limit has been reached.
+    /// - Throws: ``OrchestraError`` with `overloaded` if the limit, or the tenant's share of it, has been reached.
     package mutating func add(_ wait: QueryWait, until condition: Condition) throws(OrchestraError) {
-        guard count < limit else {
+        guard capacity.acquire(for: wait.grain.holder) else {
             throw OrchestraError(
                 .overloaded, "The partition of \(wait.grain) already has \(count) waiting queries.",
                 nextStep: "Try again later.")
         }
-        count += 1
-        nextScan = nextScan.map { min($0, wait.deadline) }
+        nextScan = nextScan.map { min($0, max(wait.deadline, earliestScan ?? wait.deadline)) }
         switch condition {
         case .commit: forCommit[wait.grain, default: []].append(wait)
         case .positions(let positions): forPositions.append((wait, positions))
@@ -60,7 +62,7 @@ package struct QueryWaiters: Sendable {
             ready += forPositions[place...].map(\.wait)
             forPositions.removeSubrange(place...)
         }
-        count -= ready.count
+        release(ready)
         return ready
     }
 
@@ -72,7 +74,7 @@ package struct QueryWaiters: Sendable {
         forCommit = [:]
         forPositions = []
         forServing = []
-        count = 0
+        capacity.releaseAll()
         return all
     }
 
@@ -87,19 +89,32 @@ package struct QueryWaiters: Sendable {
         guard now >= nextScan ?? now else { return [] }
         let isOver = { (wait: QueryWait) in wait.deadline <= now || wait.isOver }
         var expired: [QueryWait] = []
+        // A query can be cancelled at any moment, so one look must decide whether it is kept or released.
+        func removingExpired(_ waits: [QueryWait]) -> [QueryWait] {
+            var kept: [QueryWait] = []
+            for wait in waits {
+                if isOver(wait) { expired.append(wait) } else { kept.append(wait) }
+            }
+            return kept
+        }
         for (grain, waits) in forCommit where waits.contains(where: isOver) {
-            expired += waits.filter(isOver)
-            let kept = waits.filter { !isOver($0) }
+            let kept = removingExpired(waits)
             forCommit[grain] = kept.isEmpty ? nil : kept
         }
         let place = forPositions.partition { isOver($0.wait) }
         expired += forPositions[place...].map(\.wait)
         forPositions.removeSubrange(place...)
-        expired += forServing.filter(isOver)
-        forServing.removeAll(where: isOver)
-        count -= expired.count
+        forServing = removingExpired(forServing)
+        release(expired)
         let rest = [Array(forCommit.values.joined()), forPositions.map(\.wait), forServing].joined()
-        nextScan = rest.isEmpty ? nil : rest.reduce(now + QueryWaiters.scanInterval) { min($0, $1.deadline) }
+        let due = rest.reduce(now + QueryWaiters.scanInterval) { min($0, $1.deadline) }
+        let pauseEnd = now + .betweenSweeps(of: count)
+        earliestScan = pauseEnd
+        nextScan = rest.isEmpty ? nil : max(due, pauseEnd)
         return expired
+    }
+
+    private mutating func release(_ waits: [QueryWait]) {
+        for wait in waits { capacity.release(for: wait.grain.holder) }
     }
 }

@@ -183,7 +183,7 @@ package final class CallClient: Service, GrainCallHandler {
         try CallCodec.check(request, limits: network.calls.limits)
         let call = OutgoingCall(
             request: request, deadline: deadline, link: link, expecting: expecting, allowsAnyPeer: allowsAnyPeer)
-        guard link.work.acquire(bytes: request.payload.count) else {
+        guard link.work.acquire(for: request) else {
             network.table.dialed.count(calls: 0, overloaded: 1)
             throw call.failure(.overloaded, "\(link.work.count) calls to \(link.peer) are already pending")
         }

@@ -35,6 +35,8 @@ final class CallHub: ConnectionUser, @unchecked Sendable {
     private var links: [HostAndPort: CallLink] = [:]
     private var sessions: [ObjectIdentifier: CallSession] = [:]
     private var deadlineTimer: (at: UInt64, timer: Scheduled<Void>)?
+    /// The end of the pause that follows a sweep for expired calls.
+    private var earliestSweep = NIODeadline.distantPast
     private var finished: [(call: OutgoingCall, result: Result<GrainCallReply, OrchestraError>)] = []
 
     init(table: ConnectionTable) {
@@ -55,7 +57,7 @@ final class CallHub: ConnectionUser, @unchecked Sendable {
             return true
         }
         guard !isAccepted else { return }
-        call.link.work.release(bytes: call.request.payload.count)
+        call.link.work.release(for: call.request)
         call.continuation?.resume(returning: .failure(call.failure(.unavailable, "this node is shutting down")))
     }
 
@@ -201,17 +203,7 @@ final class CallHub: ConnectionUser, @unchecked Sendable {
         guard !finished.isEmpty else { return }
         let ended = finished
         finished.removeAll(keepingCapacity: true)
-        var index = 0
-        while index < ended.count {
-            let link = ended[index].call.link
-            var bytes = 0
-            let start = index
-            while index < ended.count, ended[index].call.link === link {
-                bytes += ended[index].call.request.payload.count
-                index += 1
-            }
-            link.work.release(index - start, bytes: bytes)
-        }
+        for (call, _) in ended { call.link.work.release(for: call.request) }
         for (call, result) in ended {
             call.continuation?.resume(returning: result)
             call.continuation = nil
@@ -220,7 +212,7 @@ final class CallHub: ConnectionUser, @unchecked Sendable {
     }
 
     private func watchDeadlines() {
-        let earliest = calls.earliestDeadline
+        let earliest = max(calls.earliestDeadline, earliestSweep.uptimeNanoseconds)
         guard earliest < deadlineTimer?.at ?? .max else { return }
         deadlineTimer?.timer.cancel()
         let timer = table.eventLoop.scheduleTask(deadline: .uptimeNanoseconds(earliest)) {
@@ -237,6 +229,7 @@ final class CallHub: ConnectionUser, @unchecked Sendable {
         }
         // Remove the IDs of calls that expired in the queue. Without a connection, nothing else removes them.
         for link in links.values { link.pruneWaiting { calls[$0] == nil } }
+        earliestSweep = now + TimeAmount(.betweenSweeps(of: calls.count))
         resumeFinished()
         watchDeadlines()
     }

@@ -158,16 +158,15 @@ final class CallSession: ConnectionSession, @unchecked Sendable {
         guard phase == .serving else {
             return OrchestraError(.unavailable, "The \(identity) is shutting down.", nextStep: "Retry after a moment.")
         }
-        guard running.count < limits.maximumCallsPerConnection, hub.work.acquire(bytes: request.payload.count) else {
+        guard running.count < limits.maximumCallsPerConnection, hub.work.acquire(for: request) else {
             return OrchestraError(
                 .overloaded,
                 "The \(identity) has \(hub.work.count) calls in progress, \(running.count) of them on this connection.",
                 nextStep: "Retry after a moment.")
         }
-        let size = request.payload.count
         let cancelQueued = handler.enqueue(request) { [self] result in
-            if let result { return deliver(Response(id: id, result: result), size: size) }
-            guard var call = running[id] else { return hub.work.release(bytes: size) }
+            if let result { return deliver(Response(id: id, result: result), to: request) }
+            guard var call = running[id] else { return hub.work.release(for: request) }
             call.request.timeLeft = .nanoseconds((call.deadline - .now()).nanoseconds)
             running[id]?.cancel = beginTask(call.request, id: id, handler)
         }
@@ -188,17 +187,15 @@ final class CallSession: ConnectionSession, @unchecked Sendable {
             } catch {
                 result = .failure(error)
             }
-            self.deliver(Response(id: id, result: result), size: request.payload.count)
+            self.deliver(Response(id: id, result: result), to: request)
         }
         return { task.cancel() }
     }
 
     /// Queues a response. Responses that become ready together share one write.
-    ///
-    /// - Parameter size: The size of the request's payload, in bytes.
-    private func deliver(_ response: Response, size: Int) {
+    private func deliver(_ response: Response, to request: GrainCallRequest) {
         hub.table.eventLoop.preconditionInEventLoop()
-        hub.work.release(bytes: size)
+        hub.work.release(for: request)
         guard running.removeValue(forKey: response.id) != nil else { return }
         connection.append { self.write(response, to: &$0) }
         if !exchange(&isFlushScheduled, with: true) { hub.table.eventLoop.execute { self.flushResponses() } }

@@ -268,6 +268,28 @@ import Testing
         }
     }
 
+    @Test(arguments: [(4, 100), (100, 4)])
+    func aTenantLeavesRoomForTheCallsOfOthers(clientLimit: Int, serverLimit: Int) async throws {
+        let gate = Gate()
+        var limits = TransportLimits()
+        limits.maximumClientCalls = clientLimit
+        limits.maximumCalls = serverLimit
+        try await withServer(gate.handler, limits: limits) { _, port in
+            try await withClient(port, limits: limits) { client in
+                var calls = (0..<3).map { _ in Task { try await client.handle(request(key: "~evil~a")) } }
+                try await eventually("three calls are waiting") { gate.waiting.load(ordering: .relaxed) == 3 }
+                let error = await failure { () async throws(OrchestraError) in
+                    try await client.handle(request(key: "~evil~b"))
+                }
+                #expect(error?.code == .overloaded)
+                calls.append(Task { try await client.handle(request(key: "~acme~a")) })
+                try await eventually("four calls are waiting") { gate.waiting.load(ordering: .relaxed) == 4 }
+                gate.open()
+                for call in calls { _ = try await call.value }
+            }
+        }
+    }
+
     @Test func oversizedCallFailsWithoutClosingConnection() async throws {
         var limits = TransportLimits()
         limits.maximumFrameLength = 10_000
