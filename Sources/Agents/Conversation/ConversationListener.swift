@@ -17,6 +17,7 @@ struct ConversationListener: Sendable {
     let cluster: OrchestraClient
     let workflow: GrainReference<WorkflowGrain>
     private let stream: GrainReference<TokenStream>
+    private let subscription: GrainReference<TokenSubscription>
     private let end: ContinuousClock.Instant
     private let onEvent: EventHandler?
     let includesReasoning: Bool
@@ -30,6 +31,7 @@ struct ConversationListener: Sendable {
     ) throws(OrchestraError) {
         self.cluster = cluster
         stream = try cluster.grain(TokenStream.self, key: id)
+        subscription = try cluster.grain(TokenSubscription.self, key: id)
         // The entries are queued for a receiver that may be slow, so they count against the node's memory.
         workflow = try cluster.countingLargeReplies().grain(WorkflowGrain.self, key: id)
         blobs = cluster.blobs(of: workflow.id.key)
@@ -76,7 +78,7 @@ struct ConversationListener: Sendable {
 
     /// Subscribes to the token stream if there is an event handler. Call this method before sending the message.
     func subscribe() async throws(OrchestraError) {
-        if onEvent != nil { _ = try await stream.send(TokenStream.Subscribe()) }
+        if onEvent != nil { _ = try await subscription.send(TokenSubscription.Renew()) }
     }
 
     /// Returns the current number of transcript entries.
@@ -277,9 +279,9 @@ struct ConversationListener: Sendable {
 
     func renewSubscription() async {
         while true {
-            do { try await Task.sleep(for: TokenStream.subscriptionTimeout / 4) } catch { return }
+            do { try await Task.sleep(for: TokenSubscription.timeout / 4) } catch { return }
             // The subscription outlasts a failed renewal, and the next round repeats it.
-            _ = try? await stream.send(TokenStream.Subscribe())
+            _ = try? await subscription.send(TokenSubscription.Renew())
         }
     }
 }

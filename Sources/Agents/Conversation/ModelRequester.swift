@@ -122,8 +122,8 @@ struct ModelRequester {
         // Streaming is optional, so a silo that does not answer in time counts as having no subscribers.
         guard let entryIndex,
             let stream = try? context.cluster.acrossTenants.grain(TokenStream.self, key: context.workflowID),
-            (try? await context.cluster.acrossTenants.grain(TokenStream.self, key: subscribed)
-                .send(TokenStream.HasSubscribers(), timeout: .milliseconds(500))) == true
+            (try? await context.cluster.acrossTenants.grain(TokenSubscription.self, key: subscribed)
+                .send(TokenSubscription.IsActive(), timeout: .milliseconds(500))) == true
         else { return try await kernel.complete(request) }
         let publisher = TokenPublisher(stream, entryIndex: entryIndex, run: context.runID)
         // Listeners must not receive text that the output middleware has not seen.

@@ -8,15 +8,8 @@ import Synchronization
 /// The buffer exists only in memory, and a model request never waits for it.
 struct TokenStream: InMemoryGrain, BuiltInGrain, Codable {
     static let type: GrainType = "conversation-speech"
-    static let access = AccessPolicy<Self>([
-        .command(Subscribe.self, requiring: .anyWorkflowAccess),
-        .query(Read.self, if: { try $0.authorizeRead($1) }),
-    ])
-    /// The time after which a subscription expires unless the client renews it.
-    static let subscriptionTimeout = Duration.seconds(60)
+    static let access = AccessPolicy<Self>([.query(Read.self, if: { try $0.authorizeRead($1) })])
 
-    /// The time at which the latest subscription expires.
-    var subscribedUntil = Timestamp(millisecondsSinceEpoch: 0)
     var chunk: Chunk?
     /// The requester ids of the users for whom the buffered response is generated.
     var readers: Set<String> = []
@@ -40,9 +33,6 @@ struct TokenStream: InMemoryGrain, BuiltInGrain, Codable {
         var text = 0
         var reasoning = 0
     }
-
-    struct Subscribe: GrainCommand { typealias Reply = Bool }
-    struct HasSubscribers: GrainCommand { typealias Reply = Bool }
 
     /// Appends text to the response.
     ///
@@ -69,11 +59,6 @@ struct TokenStream: InMemoryGrain, BuiltInGrain, Codable {
     }
 
     static let handlers = Handlers<Self> {
-        Command(Subscribe.self) { stream, _, turn in
-            stream.subscribedUntil = turn.now.advanced(by: subscriptionTimeout)
-            return true
-        }
-        Command(HasSubscribers.self) { stream, _, turn in stream.subscribedUntil > turn.now }
         Command(Append.self) { stream, command, turn in
             // Order responses by run and transcript index first, because attempt ids depend on the workers' clocks.
             let new = command.chunk

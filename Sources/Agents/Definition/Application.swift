@@ -119,7 +119,10 @@ package protocol ApplicationComponent: Sendable {}
 extension Application {
     /// The built-in feature that every agent needs.
     package static let conversations = Application(
-        builtInGrains: [EffectRecord.self, TokenStream.self, Quota.self, PausedTools.self, TaskStatistics.self],
+        builtInGrains: [
+            EffectRecord.self, TokenStream.self, TokenSubscription.self, Quota.self, PausedTools.self,
+            TaskStatistics.self,
+        ],
         workflows: [Conversation.self, SubagentCall.self, ToolUse.self])
 }
 

@@ -53,6 +53,7 @@ struct WorkflowEvents {
         init() {}
 
         init?(_ text: String) {
+            guard text.utf8.count <= 64 else { return nil }
             let parts = text.split(separator: "-", omittingEmptySubsequences: false)
             guard parts.count == 3, let run = Int64(parts[0]), let entries = Int(parts[1]), entries >= 0 else {
                 return nil
@@ -80,7 +81,7 @@ struct WorkflowEvents {
     func since(_ id: String?, _ elements: [Bytes]) throws -> GetEvents.Reply {
         guard var cursor = id.map(Cursor.init) ?? Cursor() else {
             throw OrchestraError(
-                .invalidArgument, "\"\(id ?? "")\" is not a valid event id.",
+                .invalidArgument, "\"\(id?.truncated(toBytes: 100) ?? "")\" is not a valid event id.",
                 nextStep: "Send the id of the last received event unchanged.")
         }
         // Continue-as-new starts a new journal, whereas a reset appends to the existing one.

@@ -150,12 +150,14 @@ final class DurableGrainCalls: PartitionComponent {
                     continue
                 }
                 let evaluator = QueryEvaluator(runtime: runtime)
+                // One commit can wake thousands of queries, so a tenant's quick ones queue too after they have waited.
+                let mustQueue = hasWaited && request.queuingTenant != nil
                 let answer =
-                    if isQuick(request, kind: kind, record: record, lists: lists) {
+                    if !mustQueue, isQuick(request, kind: kind, record: record, lists: lists) {
                         await evaluator.answer(
                             request, kind: kind, reading: reading, record: record, live: live, lists: lists)
                     } else {
-                        await executor.offload { [request] in
+                        try await offload(request) { [request] in
                             await evaluator.answer(
                                 request, kind: kind, reading: reading, record: record, live: live, lists: lists)
                         }

@@ -64,9 +64,10 @@ final class InMemoryGrainCalls: PartitionComponent {
                 try await waitForLease(request, epoch: epoch, deadline: deadline)
                 let now = context.clocks.monotonic()
                 if let found = try queryState(request, kind, at: now, in: epoch) {
-                    return try await executor.offload { [runner] () throws(OrchestraError) in
-                        try runner.query(request, kind: kind, found: found)
+                    let answer = try await offload(request) { [runner] in
+                        Result { () throws(OrchestraError) in try runner.query(request, kind: kind, found: found) }
                     }
+                    return try answer.get()
                 }
                 let wait = try partition.wait(inMemory: request, until: deadline)
                 requestTick()

@@ -1,3 +1,4 @@
+import Foundation
 import Logging
 package import OrchestraCore
 import OrchestraGrains
@@ -32,6 +33,8 @@ struct PartitionContext: Sendable {
     var restoreGate: AsyncSemaphore
     /// Admits only one input at a time that is suspected of crashing the process.
     var suspectGate: AsyncSemaphore
+    /// Limits the number of each tenant's queries that are evaluated at a time.
+    let queryQueues = TenantQueues(concurrency: 2 * ProcessInfo.processInfo.activeProcessorCount)
     /// The blob store that in-memory grains reach through their client.
     var blobStore: (any BlobStore)?
     /// The silo's local stores, or `nil` if all state stays in memory.

@@ -1,9 +1,17 @@
 package import OrchestraCore
+import Synchronization
 
 extension GrainCallRequest {
+    private static let minimumQueryAttemptTimeout = Duration.seconds(5)
+    /// The number of queries that this process has in progress.
+    private static let queryCount = Atomic(0)
     /// The timeout for one attempt at a query. It keeps a long poll from hanging after a lost response or a change of
     /// owner.
-    private static let queryAttemptTimeout = Duration.seconds(5)
+    ///
+    /// It grows with the number of queries, so that idle long polls together cause at most 200 attempts per second.
+    private static var queryAttemptTimeout: Duration {
+        max(minimumQueryAttemptTimeout, .milliseconds(5) * queryCount.load(ordering: .relaxed))
+    }
     /// The maximum number of attempts at a command that can end in `outcomeUnknown`. The limit exists because the
     /// command itself may be crashing the silos.
     private static let maximumUnknownOutcomes = 3
@@ -23,6 +31,9 @@ extension GrainCallRequest {
         var request = self
         request.hops = 1
         let isQuery = kind != .command
+        let isLongPoll = isQuery && timeLeft > GrainCallRequest.minimumQueryAttemptTimeout * 2
+        if isQuery { GrainCallRequest.queryCount.add(1, ordering: .relaxed) }
+        defer { if isQuery { GrainCallRequest.queryCount.subtract(1, ordering: .relaxed) } }
         var unknown: OrchestraError?
         var unknownCount = 0
         var hasFailed = false
@@ -36,6 +47,12 @@ extension GrainCallRequest {
                 if isQuery { next.timeLeft = min(next.timeLeft, GrainCallRequest.queryAttemptTimeout) }
                 return try await attempt(next, hasFailed)
             } delay: { error, backoff in
+                if isLongPoll, error.code == .overloaded {
+                    // The caller would poll again at once, so the call waits here for as long as it would at the silo.
+                    let delay = min(GrainCallRequest.queryAttemptTimeout, deadline - .now - .seconds(1))
+                    request.timeLeft = deadline - .now - delay
+                    return delay > .zero ? delay : nil
+                }
                 let isTransient = [.notOwner, .unavailable, .outcomeUnknown].contains(error.code)
                 guard isTransient || isQuery && error.code == .deadlineExceeded else { return nil }
                 if error.code == .outcomeUnknown {

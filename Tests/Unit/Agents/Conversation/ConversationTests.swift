@@ -230,6 +230,14 @@ import Testing
         #expect(try await stream.query(TokenStream.Read(attempt: 0, start: .init())).value?.text ?? "" == "")
     }
 
+    @Test func aSubscriptionDoesNotWakeTheOtherListeners() async throws {
+        let cluster = try await TestCluster(Application(agents: [Self.desk]), model: Self.model)
+        let listener = try ConversationListener(cluster.client, "chat", until: .now, includesReasoning: false) { _ in }
+        try await listener.subscribe()
+        let stream = try cluster.client.grain(TokenStream.self, key: "chat")
+        #expect(try await stream.query(TokenStream.Read(attempt: 0, start: .init())).version == 0)
+    }
+
     @Test func listenerReceivesEveryEvent() async throws {
         let cluster = try await TestCluster(Application(agents: [Self.desk]), model: Self.model)
         let chat = try await cluster.client.conversation("chat-8", with: "desk")

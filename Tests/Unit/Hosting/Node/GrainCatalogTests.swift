@@ -184,7 +184,7 @@ private struct Call: CustomStringConvertible {
         let stream = try ada.asApplication.grain(TokenStream.self, key: "chat")
         _ = try await stream.send(TokenStream.Append(chunk: TokenStream.Chunk(entryIndex: 1, attempt: 1, text: marker)))
         let admitted = await admittedCalls(of: user("bob", in: "acme", with: [.run]), to: [stream.id])
-        #expect(admitted == ["the command Subscribe of \(TokenStream.type)"])
+        #expect(admitted.isEmpty)
     }
 
     @Test func deletingAUserLeavesTheirDataInNoGrain() async throws {
