@@ -64,7 +64,8 @@ extension Kernel {
         case .blob: return [.text("[\(attachment.label). You cannot view it, but tools may be able to read it.]")]
         case .data(let bytes):
             remaining -= bytes.count
-            return [.text(label), isText ? .text(String(decoding: bytes, as: UTF8.self)) : ContentPart(attachment)]
+            guard isText else { return [.text(label), ContentPart(attachment)] }
+            return [.text(label), .text(CombiningMarks.limited(in: String(decoding: bytes, as: UTF8.self)))]
         }
     }
 

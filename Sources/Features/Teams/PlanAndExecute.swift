@@ -133,7 +133,9 @@ struct PlanAndExecute {
         }
         guard let edited = decision.edited else { return plan }
         do {
-            let replacement = try validated(JSONDecoder().decode(Team.Plan.self, from: Data(edited.utf8)))
+            // Orchestra's parser reads the text first, because it limits the cost of hostile JSON.
+            let json = try JSONValue(parsing: Array(edited.utf8)).jsonBytes
+            let replacement = try validated(JSONDecoder().decode(Team.Plan.self, from: Data(json)))
             dialog.history += [.user("The reviewer has replaced your plan with this one: \(edited)")]
             return replacement
         } catch {

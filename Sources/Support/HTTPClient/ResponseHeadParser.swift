@@ -1,3 +1,5 @@
+import OrchestraCore
+
 /// Builds a response head from the header lines that libcurl delivers.
 struct ResponseHeadParser {
     /// The maximum size of a head, in bytes.
@@ -21,7 +23,7 @@ struct ResponseHeadParser {
         guard !isComplete else { return .more }
         size += line.count
         guard size <= ResponseHeadParser.maximumSize else { return .tooLarge }
-        let text = String(decoding: line, as: UTF8.self)
+        let text = CombiningMarks.limited(in: String(decoding: line, as: UTF8.self))
         if text.hasPrefix("HTTP/") {
             head = HTTPResponseHead(
                 status: text.split(separator: " ").dropFirst().first.flatMap { Int($0) } ?? 0, headers: [])

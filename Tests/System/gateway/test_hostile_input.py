@@ -3,6 +3,8 @@
 import contextlib
 import json
 import os
+import re
+import select
 import socket
 import threading
 
@@ -11,11 +13,14 @@ import pytest
 import route_table
 from channels import ChannelCase, key_user, quote
 from route_table import RECEIVER, TEXT
-from running import eventually
+from running import eventually, request
 
 # These limits apply to the sum of all nodes. They leave room for a debug build on a slow machine.
 MAXIMUM_CPU_SECONDS = 3
 MAXIMUM_MEMORY_GROWTH = 400 << 20
+
+# Normalizing this text sorts its marks, which takes Swift quadratic time.
+MARKS = "\u0301" * 30_000 + "\u0316" * 30_000
 
 # A value of type bytes is sent as it is.
 HOSTILE_IDS = [
@@ -30,6 +35,9 @@ HOSTILE_VALUES = {
     "a deep and wide array": "[" * 60 + ",".join(["[]"] * 60_000) + "]" * 60,
     "a deep and wide object": '{"a":' * 60 + json.dumps([{}] * 40_000) + "}" * 60,
     **{f"{depth} levels": "[" * depth + json.dumps([0.5] * 5_000) + "]" * depth for depth in (250, 254)},
+    "combining marks": json.dumps(MARKS, ensure_ascii=False),
+    "combining marks in a name": json.dumps({MARKS: 0, "a": 0}),
+    "combining marks in JSON in a string": json.dumps(json.dumps({MARKS: 0})),
     "a huge number": "9" * 100_000,
 }
 VALUE = "$VALUE"
@@ -101,6 +109,10 @@ class TestHostileInput(ChannelCase):
         bystander = self.user("ada")
         assert bystander.finish(bystander.start("Tagged", {"attributes": {}}))["status"] == "completed"
 
+    def test_a_header_with_many_combining_marks_is_refused(self):
+        headers = {"Origin": ("a" + "\u0301" * 31).encode()}
+        assert request(self.cluster.gateway, "GET", "/healthz", headers=headers).status == 400
+
     def valid_path(self, operation):
         return list(operation.example.path) or ["a"] * len(operation.parameters)
 
@@ -151,13 +163,14 @@ class TestEndlessHandshake(ChannelCase):
             yield listener
 
     @pytest.fixture
-    def cluster_options(self, channel_options, listener):
-        hosts = {"webhooks.internal.hosts": f"127.0.0.1:{listener.getsockname()[1]}"}
+    def cluster_options(self, channel_options, listener, receiver):
+        hosts = {"webhooks.internal.hosts": f"127.0.0.1:{listener.getsockname()[1]},{receiver.address}"}
         return channel_options | {"settings": channel_options["settings"] | hosts}
 
-    def test_an_endless_handshake_of_a_webhook_delays_no_model_request(self, listener):
+    def flood_a_webhook(self, listener):
+        """Returns a user, their subscription and the connection of an attempt whose handshake never ends."""
         mallory = self.user("mallory")
-        mallory.subscribe("workflow.completed", url=f"https://127.0.0.1:{listener.getsockname()[1]}/hook")
+        subscription = mallory.subscribe("workflow.completed", url=f"https://127.0.0.1:{listener.getsockname()[1]}/a")
         mallory.finish(mallory.start("Tagged", {"attributes": {}}))
         connection = self.cleanup.enter_context(listener.accept()[0])
         connection.recv(65_536)
@@ -173,5 +186,36 @@ class TestEndlessHandshake(ChannelCase):
                     connection.sendall(records)
 
         threading.Thread(target=flood, daemon=True).start()
+        return mallory, subscription, connection
+
+    def test_an_endless_handshake_of_a_webhook_delays_no_other_tenant(self, listener):
         ada = self.user("ada", tenant="other")
+        hook = self.receiver.hook()
+        ada.subscribe("workflow.completed", url=hook.url)
+        mallory, subscription, connection = self.flood_a_webhook(listener)
+
         assert ada.finish(ada.start("conversation", {"agent": "clerk", "input": "Hi."}))["status"] == "completed"
+        ada.finish(ada.start("Tagged", {"attributes": {}}))
+        hook.receive(1)
+        # A worker that has ended the connection has made it readable.
+        assert not select.select([connection], [], [], 0)[0], "The other tenant has waited for the hostile attempt."
+        mallory.delivery(subscription, lambda delivery: re.search("(?i)timeout|timed out", delivery["lastError"] or ""))
+
+
+@pytest.mark.slow
+@pytest.mark.cluster(shared=False, partitions=1)
+class TestCrowdedPartition(ChannelCase):
+    def test_the_streams_of_a_tenant_leave_room_for_other_tenants(self):
+        mallory = self.user("mallory")
+        id = mallory.start("Tagged", {"attributes": {}, "waits": True})
+        eventually("the workflow waits", lambda: mallory.get(f"/v1/workflows/{id}")["steps"])
+        # Each stream is a waiting query, and a partition has room for 8,192.
+        for _ in range(85):
+            client = self.connect(mallory, ping_interval=None, close_timeout=0.1)
+            for number in range(100):
+                client.connection.send(json.dumps({"type": "followWorkflow", "id": f"{number}", "workflowId": id}))
+            assert client.next("99")["type"] == "result"
+
+        ada = self.user("ada", tenant="other")
+        events = ada.call("POST", "/v1/conversations/chat", {"agent": "clerk", "text": "Hi."})
+        assert "event: answer" in events, events

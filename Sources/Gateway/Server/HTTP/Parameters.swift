@@ -42,7 +42,7 @@ extension String {
             else { return nil }
             decoded.append(high << 4 | low)
         }
-        return String(validating: decoded, as: UTF8.self)
+        return String(validating: decoded, as: UTF8.self).map(CombiningMarks.limited(in:))
     }
 
     private static func hexadecimalDigit(_ byte: UInt8) -> UInt8? {

@@ -35,6 +35,11 @@ struct PortResponder: HTTPResponder {
     func respond(to request: Request, context: Context) async throws -> Response {
         let start = ContinuousClock.now
         var response: Response
+        // This check precedes every comparison with a text of the request, even with its path.
+        guard !PortResponder.hasLongRunOfMarks(request) else {
+            let detail = "The URL or a header has more than 30 combining marks in a row."
+            return Problem.invalid(detail, "Remove them.").response(path: "/")
+        }
         do {
             try browsers.check(request)
             if let preflight = browsers.preflight(request) { return preflight }
@@ -64,6 +69,14 @@ struct PortResponder: HTTPResponder {
         browsers.allow(request, &response)
         if !keepsConnections { response.headers[.connection] = "close" }
         return request.method == .head ? response.createHeadResponse() : response
+    }
+
+    private static func hasLongRunOfMarks(_ request: Request) -> Bool {
+        func isHostile(_ text: String?) -> Bool {
+            text.map { !CombiningMarks.limited(in: $0).hasSameBytes(as: $0) } ?? false
+        }
+        return isHostile(request.head.path) || isHostile(request.head.authority)
+            || request.headers.contains { isHostile($0.value) }
     }
 
     /// Returns a problem in the form that the caller receives.

@@ -47,12 +47,16 @@ struct Problem: Error, Sendable {
         self.retryAfter = retryAfter
     }
 
+    /// The detail as a caller receives it. It can quote the caller's input, so its size is limited.
+    var shownDetail: String {
+        (isInternal ? Secrets.shared.redacting(detail) : detail).truncated(toBytes: Problem.maximumDetailSize)
+    }
+
     /// Returns the response's body. `path` is the request's path, which becomes the problem's `instance`.
     func document(path: String) -> API.Problem {
         API.Problem(
             type: "urn:orchestra:problem:\(code)", title: status.reasonPhrase, status: status.code, code: code,
-            detail: (isInternal ? Secrets.shared.redacting(detail) : detail).truncated(
-                toBytes: Problem.maximumDetailSize), instance: path, nextStep: nextStep,
+            detail: shownDetail, instance: path, nextStep: nextStep,
             line: place?.line, column: place?.column, byte: place?.byte, workflowId: workflowID,
             workflows: availableWorkflows, missing: unavailableReasons, error: isForOpenAIClient ? asOpenAIError : nil)
     }

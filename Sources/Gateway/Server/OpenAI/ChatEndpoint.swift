@@ -292,7 +292,7 @@ extension Problem {
     /// The problem in the error format of OpenAI's API.
     var asOpenAIError: API.OpenAIError {
         API.OpenAIError(
-            message: detail + (nextStep.map { " \($0)" } ?? ""),
+            message: shownDetail + (nextStep.map { " \($0)" } ?? ""),
             type: status.code < 500 ? "invalid_request_error" : "api_error", code: code)
     }
 }

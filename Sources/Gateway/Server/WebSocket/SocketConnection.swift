@@ -157,7 +157,6 @@ final class SocketConnection: Sendable {
             problem.detail = "The cluster cannot handle this request right now."
             problem.nextStep = "Retry in a moment."
         }
-        let message = problem.isInternal ? Secrets.shared.redacting(problem.detail) : problem.detail
-        return API.Socket.Failure(code: problem.code, message: message, nextStep: problem.nextStep)
+        return API.Socket.Failure(code: problem.code, message: problem.shownDetail, nextStep: problem.nextStep)
     }
 }

@@ -53,6 +53,7 @@ enum JSONCoder {
             throw DecodingError.dataCorrupted(
                 DecodingError.Context(codingPath: [], debugDescription: "The text is not UTF-8."))
         }
+        let text = CombiningMarks.limited(inJSON: text)
         guard text.count >= largeTextSize else { return try decoder.decode(type, from: Data(text)) }
         let decoder = makeDecoder()
         decoder.userInfo[SourceDocument.key] = SourceDocument(text)

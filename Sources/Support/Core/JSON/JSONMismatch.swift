@@ -30,7 +30,7 @@ struct JSONMismatch: Error, CustomStringConvertible {
             text.count <= maximumRedecodedSize
         else { return error }
         do {
-            _ = try JSONCoder.decoder.withDecoder(of: Data(text)) { decoder in
+            _ = try JSONCoder.decoder.withDecoder(of: Data(CombiningMarks.limited(inJSON: text))) { decoder in
                 try LayeredDecoder(upper: decoder, lower: nil, notes: PropertyNotes(KnownProperties()), place: [])
                     .decode(type)
             }

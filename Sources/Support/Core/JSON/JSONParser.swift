@@ -28,7 +28,8 @@ public struct JSONParseError: Error, Sendable, Hashable, CustomStringConvertible
 
 /// A strict JSON parser whose errors give a reason and a position, so that they can be shown to users.
 ///
-/// It rejects ambiguous input, such as duplicate member names and unpaired surrogates.
+/// It rejects ambiguous input, such as duplicate member names and unpaired surrogates. It divides long runs of
+/// ``CombiningMarks``.
 package struct JSONParser {
     /// The maximum nesting depth of arrays and objects.
     package static let maximumDepth = 256
@@ -186,7 +187,7 @@ package struct JSONParser {
                     position = start + (firstInvalidUTF8Offset(in: bytes[start...]) ?? 0)
                     throw fail("the text is not UTF-8")
                 }
-                return text
+                return CombiningMarks.limited(in: text)
             case UInt8(ascii: "\\"):
                 unescaped += bytes[run..<position]
                 try escape(into: &unescaped)
