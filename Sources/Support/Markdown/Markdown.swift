@@ -21,7 +21,7 @@ package enum Markdown {
     package static let maximumBytes = 32 << 10
     private static let maximumDepth = 20
     /// The parser fills short table rows with cells, so a small text could otherwise create millions of nodes.
-    private static let maximumTableCells = 50_000
+    private static let maximumTableCells = 5_000
 
     /// Many links can refer to one definition, so a small text could otherwise repeat a long URL thousands of times.
     private static let maximumURLBytes = 64 << 10
