@@ -34,7 +34,9 @@ struct ConversationTurn {
     /// The overview for conversation lists, including this turn.
     private(set) var overview: ConversationOverview
     private let messageID: String
-    private let context: WorkflowContext
+    private let baseContext: WorkflowContext
+    /// The step that first tries to send an approved model request, until the model has responded to that request.
+    private var approvedRequest: String?
     /// The caller's messages, as the middleware has changed them so far.
     private var inputs: [ChatMessage]
     private var inputReview = InputReview.unknown
@@ -46,10 +48,12 @@ struct ConversationTurn {
     /// Enforces the agent's limits. It is `nil` until a model has responded.
     private var loop: ToolLoop?
 
+    private var context: WorkflowContext { approvedRequest.map(baseContext.performing(action:)) ?? baseContext }
+
     init(conversation: Conversation, message incoming: Conversation.IncomingMessage, context: WorkflowContext) {
         self.conversation = conversation
         messageID = incoming.id
-        self.context = context
+        baseContext = context
         overview = conversation.summary ?? ConversationOverview()
         if conversation.origin == nil, incoming.id != context.id {
             self.conversation.origin = Origin(messageID: incoming.id)
@@ -153,10 +157,12 @@ struct ConversationTurn {
                 throw OrchestraError(.agentFailed, reason, causeCode: ModelError.Code.limitReached.rawValue)
             case .runWorkflow(let call):
                 inputReview = .done
+                approvedRequest = nil
                 return try await run(call)
             case .responded(let response):
                 inputReview = .done
                 approvals = []
+                approvedRequest = nil
                 if let answer = try await handle(response, to: reply.call, round: round) { return answer }
             }
         }
@@ -301,8 +307,10 @@ struct ConversationTurn {
         guard count < MiddlewareReview.maximumApprovalRequests else {
             throw OrchestraError.rejection(MiddlewareReview.tooManyApprovalRequests)
         }
+        let action = approvedRequest ?? "model \(round + 1)"
+        approvedRequest = action
         let answer = try await context.requestApproval(
-            approval, "Allow \(conversation.activeAgent) to send this to its model?", authorizes: "model \(round + 1)",
+            approval, "Allow \(conversation.activeAgent) to send this to its model?", authorizes: action,
             step: "approval of model \(round)")
         guard answer.isApproved, answer.edited == nil else {
             let reason =

@@ -22,7 +22,7 @@ struct MiddlewareReview {
     ///
     /// - Parameters:
     ///   - name: The name of what is reviewed, from which the step names are derived.
-    ///   - action: The step that an approval authorizes. The default is the next step of the review.
+    ///   - action: The action that an approval authorizes. The default is the next step of the review.
     init(
         _ first: ReviewTask, name: String, authorizes action: String? = nil, of conversation: Conversation,
         _ context: WorkflowContext

@@ -27,7 +27,7 @@ struct ToolCallRun {
     private let conversation: Conversation
     private let plan: ToolPlan
     private let context: WorkflowContext
-    /// The name of the first step that runs the tool.
+    /// The name of the first step that runs the tool. All approvals of the call authorize the action with this name.
     private let firstStep: String
     /// The call, with the arguments as middleware and approvers have changed them.
     private var call: ToolCall
@@ -45,7 +45,7 @@ struct ToolCallRun {
         self.conversation = conversation
         self.call = ToolCall(id: call.id, name: call.name, arguments: call.arguments)
         self.plan = plan
-        self.context = context
+        self.context = context.performing(action: step)
         firstStep = step
     }
 
@@ -90,7 +90,7 @@ struct ToolCallRun {
     private mutating func reviewCall(before step: String) async throws -> ToolResult? {
         guard plan.reviews.contains(.toolCall) else { return nil }
         let review = try await MiddlewareReview(
-            ReviewTask(stage: .toolCall, subject: MiddlewareSubject(call: call)), name: step, authorizes: step,
+            ReviewTask(stage: .toolCall, subject: MiddlewareSubject(call: call)), name: step, authorizes: firstStep,
             of: conversation, context)
         decisions += review.decisions
         changeArguments(to: review.subject.call.arguments)
@@ -209,7 +209,7 @@ struct ToolCallRun {
             details: approval.arguments, tool: "\(conversation.activeAgent)/\(call.name)")
         let answer = try await context.requestApproval(
             content, approvers: requirement.approvers, timeout: requirement.timeout, onTimeout: requirement.onTimeout,
-            rule: requirement.rule, authorizes: step, step: "approval of \(step)")
+            rule: requirement.rule, authorizes: firstStep, step: "approval of \(step)")
         guard answer.isApproved else { return .rejected(answer.rejectionReason) }
         if let edited = answer.edited { changeArguments(to: edited) }
         approvals.append(requirement)
@@ -257,6 +257,6 @@ struct ToolCallRun {
             content, approvers: requirement?.approvers ?? ToolCallRun.defaultResolvers,
             timeout: ToolCallRun.resolutionTimeout, onTimeout: .reject,
             rule: requirement?.rule == .requesterMayApprove ? .requesterMayApprove : .othersOnly,
-            authorizes: "\(step), again", step: "outcome of \(step)")
+            authorizes: firstStep, step: "outcome of \(step)")
     }
 }

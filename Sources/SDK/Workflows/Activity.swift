@@ -152,7 +152,7 @@ extension WorkflowContext {
         var request = StepRequest(step, kind: .agent, target: handler, input: try offload(input), timeout: timeout)
         request.task = kind
         request.retry = retry
-        let completion = try await run.completion(of: StepCommand(request, isSame: { _ in true }))
+        let completion = try await self.completion(of: StepCommand(request, isSame: { _ in true }))
         var output = TaskOutput(try resolve(completion.get()).text, privateText: completion.privateValue)
         output.attempts = completion.work?.attempts ?? 1
         return output

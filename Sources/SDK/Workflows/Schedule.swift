@@ -208,7 +208,7 @@ public struct Schedule: Workflow, InternalProperties {
         context.setCustomStatus("waits for \(name) to end")
         let request = StepRequest(step, kind: .workflow, target: name, input: input.text, timeout: .days(3_650))
         do {
-            _ = try await context.run.step(
+            _ = try await context.perform(
                 StepCommand(
                     request,
                     act: { turn, number in
@@ -237,7 +237,7 @@ public struct Schedule: Workflow, InternalProperties {
         context.setCustomStatus("paused")
         var request = StepRequest(step, kind: .pause, input: reason)
         request.until = Timestamp.rfc3339Range.upperBound.millisecondsSinceEpoch
-        _ = try await context.run.step(StepCommand(request, isSame: { _ in true }))
+        _ = try await context.perform(StepCommand(request, isSame: { _ in true }))
     }
 }
 

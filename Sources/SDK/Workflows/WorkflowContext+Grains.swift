@@ -42,7 +42,7 @@ extension WorkflowContext {
         _ grain: G.Type, key: String, _ command: C, step: String, acrossTenants: Bool = false
     ) async throws {
         let request = StepRequest(step, kind: .message, target: "\(G.type)/\(key) \(C.name)")
-        _ = try await run.step(
+        _ = try await perform(
             tell(
                 command, name: C.name, type: G.type, key: key, acrossTenants: acrossTenants, request: request,
                 wantsReply: false))
@@ -85,7 +85,7 @@ extension WorkflowContext {
         event.write(to: &writer)
         let request = StepRequest(
             step, kind: .event, target: "\(stream.topic)/\(key)", input: StepRequest.digest(of: writer.bytes))
-        _ = try await run.step(
+        _ = try await perform(
             StepCommand(
                 // A new schema version encodes the same event differently, so only forks and resets compare it.
                 request, isSame: { _ in true },
@@ -108,7 +108,7 @@ extension WorkflowContext {
         let name = topic.name
         let bytes = try topic.encode(value)
         let request = StepRequest(step, kind: .event, target: "\(name)/\(key)", input: StepRequest.digest(of: bytes))
-        _ = try await run.step(
+        _ = try await perform(
             StepCommand(
                 request, isSame: { _ in true },
                 act: { turn, _ in

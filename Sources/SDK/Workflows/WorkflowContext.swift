@@ -27,6 +27,8 @@ public struct WorkflowContext: Sendable {
     let run: WorkflowRun
     /// The services of the workflow that runs this function inline, or `nil` if the function is the workflow's own.
     package private(set) var hostServices: ServiceContext?
+    /// The action that this context's steps are a part of.
+    var action: String?
 
     init(run: WorkflowRun) { self.run = run }
 
@@ -146,7 +148,7 @@ public struct WorkflowContext: Sendable {
     ///   - step: The step's name.
     /// - Throws: `CancellationError` if the workflow is cancelled.
     public func sleep(for time: Duration, step: String) async throws {
-        _ = try await run.step(
+        _ = try await perform(
             StepCommand(StepRequest(step, kind: .timer, timeout: max(time, .zero)), isSame: { _ in true }))
     }
 
@@ -159,7 +161,7 @@ public struct WorkflowContext: Sendable {
     public func sleep(until instant: Timestamp, step: String) async throws {
         var request = StepRequest(step, kind: .timer)
         request.until = instant.millisecondsSinceEpoch
-        _ = try await run.step(StepCommand(request, isSame: { _ in true }))
+        _ = try await perform(StepCommand(request, isSame: { _ in true }))
     }
 
     // MARK: Signals
@@ -347,11 +349,21 @@ public struct WorkflowContext: Sendable {
         }
         var request = StepRequest("\u{0}continueAsNew", kind: .continueAsNew)
         request.input = try offload(Payload.json(workflow).text)
-        _ = try await run.step(StepCommand(request))
+        _ = try await perform(StepCommand(request))
         throw RunEvicted()
     }
 
     // MARK: Helpers
+
+    /// Runs a step, and returns its result as it is stored.
+    func perform(_ command: StepCommand) async throws -> Payload { try await completion(of: command).get() }
+
+    /// Runs a step, and returns its completion, even if the step has failed. Every step passes through this method.
+    func completion(of command: StepCommand) async throws -> StepCompletion {
+        var command = command
+        if action != command.request.name { command.request.action = action }
+        return try await run.completion(of: command)
+    }
 
     func text(_ command: StepCommand) async throws -> String { try await result(of: command).text }
 
@@ -360,7 +372,7 @@ public struct WorkflowContext: Sendable {
     }
 
     private func result(of command: StepCommand) async throws -> Payload {
-        let payload = try await run.step(command)
+        let payload = try await perform(command)
         // Only these results can be references. The reply of a grain is always the value itself.
         return [.activity, .agent, .workflow, .signal].contains(command.request.kind) ? try resolve(payload) : payload
     }

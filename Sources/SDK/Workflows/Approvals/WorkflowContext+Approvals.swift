@@ -52,6 +52,18 @@ extension WorkflowContext {
             rule: .requesterOnly, authorizes: nil, step: step)
     }
 
+    /// Returns a context whose steps together are one action that approvals can authorize.
+    ///
+    /// Use it if the approved work can move to a later step, as a tool call does after a pause or a second approval. A
+    /// reset keeps the approvals of an action only if it keeps the results of all its steps.
+    ///
+    /// - Parameter name: The name of the first step that can do the approved work.
+    package func performing(action name: String) -> WorkflowContext {
+        var context = self
+        context.action = name
+        return context
+    }
+
     package func requestApproval(
         _ content: ApprovalContent, approvers group: String, timeout time: Duration, onTimeout otherwise: Escalation,
         rule: ApprovalRule, authorizes action: String?, step: String

@@ -128,6 +128,6 @@ extension WorkflowContext {
             try limits.validate()
             request.input = try Payload.json(limits).text
         }
-        _ = try await run.step(StepCommand(request, isSame: { _ in true }))
+        _ = try await perform(StepCommand(request, isSame: { _ in true }))
     }
 }

@@ -16,7 +16,8 @@ struct InheritedResults: Sendable {
         var isGrantedApproval: Bool {
             guard request.kind == .approval, completion.failure == nil else { return false }
             // An unreadable decision counts as granted, because a reset then requests the approval again.
-            return (try? completion.decoded() as Approval)?.isApproved ?? true
+            guard let decision = try? completion.decoded() as Approval else { return true }
+            return decision.isApproved || decision.resolution == .retry
         }
     }
 
@@ -25,25 +26,41 @@ struct InheritedResults: Sendable {
 
     init(_ stored: [InheritedResult] = []) { self.stored = stored }
 
-    /// Selects the results that a reset to a step keeps.
+    /// Returns the results that a reset to a step keeps. They replace these results.
     ///
     /// - Parameters:
     ///   - entries: The journal of the execution that is reset.
     ///   - first: The index of the first of those entries.
     /// - Throws: The errors of ``results(before:_:)``.
-    init(before step: String, in entries: [JournalEntry], startingAt first: Int32) throws(OrchestraError) {
+    func replaced(
+        byResultsBefore step: String, in entries: [JournalEntry], startingAt first: Int32
+    ) throws(OrchestraError) -> InheritedResults {
         let earlier = try InheritedResults.results(before: step, entries)
-        let succeeded = Set(earlier.filter { $0.completion.failure == nil }.map(\.step))
-        // An approval stays valid only if the one action that it authorized has succeeded and is not repeated.
+        // Until the function has reached all results of an earlier reset, the journal may show only part of an action.
+        let isJournalPartial = stored.contains(where: \.isApproved)
+        let completed = isJournalPartial ? [] : InheritedResults.completedActions(among: earlier, in: entries)
+        // An approval stays valid only if nothing can run under it again.
         let kept = earlier.filter {
-            !$0.isGrantedApproval || $0.request.approval?.authorizes.map(succeeded.contains) == true
+            !$0.isGrantedApproval || $0.request.approval?.authorizes.map(completed.contains) == true
         }
         let approved = Set(kept.filter(\.isGrantedApproval).compactMap(\.request.approval?.authorizes))
-        stored = kept.map {
-            InheritedResult(
-                step: $0.step, entry: first + $0.entry, request: first + $0.requestEntry,
-                isApproved: approved.contains($0.step))
+        return InheritedResults(
+            kept.map {
+                InheritedResult(
+                    step: $0.step, entry: first + $0.entry, request: first + $0.requestEntry,
+                    isApproved: $0.request.kind != .approval && approved.contains($0.request.actionName))
+            })
+    }
+
+    /// Returns the names of the actions that have run, whose last step has succeeded, and of which no step is repeated.
+    private static func completedActions(among kept: [EarlierResult], in entries: [JournalEntry]) -> Set<String> {
+        let results = Dictionary(kept.map { ($0.step, $0.completion) }) { _, last in last }
+        let actions = Dictionary(grouping: entries.compactMap(\.step), by: \.actionName)
+        let completed = actions.filter { name, steps in
+            results[name] != nil && steps.allSatisfy { results[$0.name] != nil }
+                && steps.last.flatMap { results[$0.name]?.failure } == nil
         }
+        return Set(completed.keys)
     }
 
     /// Journals a result that a fork has brought from the original workflow.

@@ -304,7 +304,7 @@ extension WorkflowGrain {
         let caller = turn.identity
         let first = execution.firstEntry
         let entries = try await turn.journalEntries(from: Int(first))
-        let inherited = try InheritedResults(before: step, in: entries, startingAt: first)
+        let inherited = try execution.steps.inherited.replaced(byResultsBefore: step, in: entries, startingAt: first)
         let decisions = PastDecision.all(
             in: entries, of: turn.key, logged: try turn.latestDecisions(), since: workflow.startedAt)
         try workflow.access.addRequester(caller)

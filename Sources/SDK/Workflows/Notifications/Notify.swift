@@ -74,7 +74,7 @@ extension WorkflowContext {
         let target = Set(notifications.map(\.topic)).sorted().joined(separator: ", ")
         // The journal has only a digest, because the workflow's readers may not be in the audience.
         let digest = StepRequest.digest(of: try CanonicalJSON.encode(notifications))
-        _ = try await run.step(
+        _ = try await perform(
             StepCommand(
                 // A deployment may reword a notification, so only forks and resets compare it.
                 StepRequest(step, kind: .message, target: target, input: digest), isSame: { _ in true },

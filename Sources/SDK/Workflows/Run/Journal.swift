@@ -113,7 +113,7 @@ package struct StepRequest: Codable, Sendable, Hashable {
         var onTimeout: Escalation
         /// The decisions that the requester may make.
         var rule: ApprovalRule
-        /// The name of the one step that the approval authorizes, if the workflow names one.
+        /// The ``StepRequest/actionName`` of the steps that the approval authorizes, if the workflow names them.
         var authorizes: String?
     }
 
@@ -133,6 +133,8 @@ package struct StepRequest: Codable, Sendable, Hashable {
     /// The kind of the step's task, unless that follows from the kind of the step. See ``taskKind``.
     var task: TaskKind?
     package var approval: ApprovalOptions?
+    /// The action that the step is a part of. See ``WorkflowContext/performing(action:)``.
+    var action: String?
     /// Whether later steps run under the identity of the caller who completes this one.
     package var adoptsCaller: Bool?
     /// The step's position in the workflow, from 0. It is set when the step is journaled.
@@ -149,6 +151,9 @@ package struct StepRequest: Codable, Sendable, Hashable {
         self.input = input
         self.timeout = timeout?.wholeMilliseconds
     }
+
+    /// The name by which an approval authorizes this step. Most steps are an action of their own.
+    var actionName: String { action ?? name }
 
     /// The kind of task that a worker receives for this step, if the step has a task.
     package var taskKind: TaskKind { task ?? (kind == .activity ? .activity : .agent) }

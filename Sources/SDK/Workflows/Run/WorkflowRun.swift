@@ -305,9 +305,6 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
         return RunEvicted()
     }
 
-    /// Requests a step and returns its value.
-    func step(_ command: StepCommand) async throws -> Payload { try await completion(of: command).get() }
-
     /// Requests a step and returns its completion, even if the step has failed.
     @concurrent func completion(of command: StepCommand) async throws -> StepCompletion {
         let name = command.request.name

@@ -123,6 +123,22 @@ import Testing
         if isApproved { #expect(prompts.values.count == 2, "An approval repeats no model request.") }
     }
 
+    @Test func resetToAModelRequestRequiresAllItsApprovals() async throws {
+        let guards = ["lead", "board"].map { group in
+            Middleware.modelRequest(group) { _, _ in .requireApproval(approvers: group, timeout: .hours(1)) }
+        }
+        let (cluster, _) = try await start(guards[0], guards[1])
+        let run = try await cluster.client.start(Conversation(with: "desk", input: "hello"))
+        for _ in guards {
+            try await cluster.client.submitApproval(cluster.pendingRequest(), Approval(isApproved: true))
+        }
+        _ = try await run.result()
+        try await run.reset(to: "answer")
+        #expect(try await run.result() == "Got hello", "This reset does not repeat the request.")
+        try await run.reset(to: "model 3")
+        #expect(try await cluster.pendingRequest().approvers == "lead")
+    }
+
     @Test(arguments: [true, false]) func checksArgumentsThatAnApproverHasEdited(isRequiredByTool: Bool) async throws {
         let (cluster, chat) = try await start(
             .toolCall("limit") { call, _ in call.arguments.contains("9999") ? .reject("Too much.") : .allow },

@@ -104,6 +104,22 @@ import Testing
         #expect(try await cluster.account("a").payments == [500])
     }
 
+    @Test func resetToALaterStepOfAToolCallRequiresAllItsApprovals() async throws {
+        let cluster = try await Bank.cluster()
+        let payment = try await cluster.client.askTeller(#"pay {"account":"a","cents":500}"#)
+        try await cluster.client.pauseTool("pay")
+        try await payment.submitApproval("approval of pay 1", yes)
+        try await cluster.advance(by: .seconds(1))
+        try await cluster.client.resumeTool("pay")
+        try await cluster.advance(by: .seconds(5))
+        _ = try await payment.result()
+
+        try await payment.reset(to: "model 2")
+        #expect(try await payment.result() == "500", "this reset does not repeat the call")
+        try await payment.reset(to: "pay 1, again")
+        #expect(try await cluster.pendingRequest().step == "approval of pay 1")
+    }
+
     @Test(arguments: [false, true]) func aResetOfAWorkflowKeepsOnlyALinkedApproval(isLinked: Bool) async throws {
         let cluster = try await Bank.cluster([Transfer.self])
         let transfer = try await cluster.client.start(Transfer(cents: 5, isLinked: isLinked))
