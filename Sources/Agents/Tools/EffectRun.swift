@@ -174,7 +174,9 @@ struct EffectRun {
             try await settle(.notApplied)
             throw ToolError("The call failed and had no effect: \(failure)")
         case .unknown:
-            let mayRepeat = call.policy.kind != .once && !run.isOld && resolution?.choice != .failed
+            // A receiver answers a repetition with the earlier run's result, which this run may not be allowed to see.
+            let isVisible = run.arguments != nil
+            let mayRepeat = call.policy.kind != .once && isVisible && !run.isOld && resolution?.choice != .failed
             guard mayRepeat else {
                 try await settle(.unknown)
                 let otherCall = run.arguments == call.arguments ? nil : ToolTask.OtherCall(arguments: run.arguments)

@@ -311,6 +311,26 @@ import Testing
         #expect(try await cluster.account("a").payments.count == 1)
     }
 
+    @Test func resetToARetryAsksThePersonAgain() async throws {
+        let cluster = try await makeCluster()
+        let run = try await ask(#"wire {"account":"a"}"#, in: cluster)
+        try await cluster.client.submitApproval(cluster.pendingRequest(), Approval(resolution: .retry))
+        try await cluster.advance(by: .zero)
+        try await run.reset(to: "wire 1, again")
+        #expect(try await cluster.pendingRequest().step == "outcome of wire 1")
+    }
+
+    @Test func anotherUsersUnknownCallIsNotRepeated() async throws {
+        let cluster = try await makeCluster()
+        let booking = Conversation(with: "clerk", input: #"book {"room":"7"}"#)
+        _ = try await cluster.user("ada").start(booking).result()
+        let attempts = try await cluster.account("~acme~bookings").payments.count
+        // The hotel would answer a repetition with the result of the first user's booking.
+        _ = try await cluster.user("bob").start(booking)
+        #expect(try await cluster.pendingRequest().step == "outcome of book 1")
+        #expect(try await cluster.account("~acme~bookings").payments.count == attempts)
+    }
+
     @Test func callThatHappenedSucceedsEvenIfAnotherHasAppliedItsEffectAgain() async throws {
         let cluster = try await makeCluster()
         let first = try await ask(#"wire {"account":"a"}"#, in: cluster)
