@@ -39,6 +39,9 @@ package struct Grant: Codable, Sendable, Hashable {
 
     func isIssued(byAnyOf owners: [String]) -> Bool { issuer.map { owners.contains($0.ownerID) } ?? false }
 
+    /// Returns whether this grant has a user, and another grant does not have the same one.
+    func hasOtherUser(than other: Grant) -> Bool { issuer != nil && issuer?.ownerID != other.issuer?.ownerID }
+
     /// Returns whether the user was revoked or deleted after issuing the grant.
     func isIssuerRevoked(_ cluster: OrchestraClient) async throws(OrchestraError) -> Bool {
         guard let issuer else { return false }

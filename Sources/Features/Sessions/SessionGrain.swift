@@ -122,7 +122,8 @@ struct SessionGrain: ErasableGrain, Codable {
             return NoReply()
         }
         Command(Renew.self) { session, renew, turn in
-            try session.change(renew.id, turn: &turn) {
+            try session.subscriptions[session.index(of: renew.id)].checkRenewal(with: renew.grant)
+            return try session.change(renew.id, turn: &turn) {
                 $0.subscriber = renew.subscriber
                 $0.grant = renew.grant
                 $0.disabledReason = nil

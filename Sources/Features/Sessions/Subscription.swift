@@ -20,6 +20,16 @@ package struct Subscription: Codable, Sendable {
         disabledReason ?? (grant.hasExpired(at: now) ? "The subscription has expired." : nil)
     }
 
+    /// Checks that a renewal does not lend one user's rights to a URL that another user has chosen.
+    ///
+    /// - Throws: ``OrchestraError`` with `forbidden` if the subscription is another user's webhook.
+    func checkRenewal(with new: Grant) throws(OrchestraError) {
+        guard webhook != nil, grant.hasOtherUser(than: new) else { return }
+        throw OrchestraError(
+            .forbidden, "Only the user who made a webhook can renew it.",
+            nextStep: "Delete the subscription, and make a new one with a URL that you trust.")
+    }
+
     /// Checks the topics of a new subscription.
     ///
     /// - Throws: ``OrchestraError`` with `invalidArgument` for a malformed pattern or a misspelled built-in topic.

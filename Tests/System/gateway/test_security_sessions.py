@@ -190,6 +190,13 @@ class TestSessionAttack(ChannelCase):
         assert group.send("POST", f"subscriptions/{own['id']}/deliveries/1/replay")[0] == 404
         assert [attempt.json["type"] for attempt in leak.receive(1)] == ["end"]
 
+    def test_a_member_cannot_renew_another_members_webhook(self):
+        lead, member = self.user("lead", READ, ["lead"]), self.user("member", groups=["lead"])
+        subscription = member.group("lead").subscribe("*", url=self.receiver.hook().url)
+        # The member's URL would receive what only the lead may read, even after the member has left.
+        path = f"subscriptions/{subscription['id']}/renew"
+        assert [user.group("lead").send("POST", path)[0] for user in (lead, member)] == [403, 200]
+
     @pytest.mark.parametrize("action", ["renew", "rotate-secret"])
     def test_member_cannot_take_over_a_broader_subscription_of_the_group(self, action):
         lead, member = self.user("lead", READ, ["lead"]), self.user("member", groups=["lead"])
