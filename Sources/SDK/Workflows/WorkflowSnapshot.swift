@@ -4,6 +4,12 @@ package import OrchestraRecords
 
 /// The status and result of a workflow at one point in time. It is the reply to ``GetStatus``.
 public struct WorkflowSnapshot: Codable, Sendable, Hashable {
+    enum OwnerRole: String, Codable, Sendable {
+        case user
+        /// A user who may read and change every workflow of the tenant.
+        case administrator
+    }
+
     /// The lifecycle state of a workflow.
     public enum Status: String, Codable, Sendable, Hashable, CaseIterable {
         /// The workflow's start time is in the future.
@@ -56,6 +62,8 @@ public struct WorkflowSnapshot: Codable, Sendable, Hashable {
     /// The name of the user who started the workflow, or `nil` if an anonymous caller did.
     public var owner: String?
     package var ownerID: String?
+    /// The role that the owner had when the workflow started, or `nil` if no user owns it.
+    var ownerRole: OwnerRole?
     /// The values by which lists find the workflow, or `nil` if it has set none.
     public var searchAttributes: [String: String]?
 
@@ -71,7 +79,10 @@ public struct WorkflowSnapshot: Codable, Sendable, Hashable {
         status = Status(state)
         output = state.status == .completed ? state.output : nil
         outputIsJSON = state.execution.outputIsJSON
-        owner = (try? Caller(encoded: state.owner))?.user
+        // An owner that cannot be decoded has no name and no permissions.
+        let identity = try? Caller(encoded: state.owner)
+        owner = identity?.user
+        if state.ownerId != nil { ownerRole = identity?.has(.manage) == true ? .administrator : .user }
         ownerID = state.ownerId
         searchAttributes = state.searchAttributes.isEmpty ? nil : state.searchAttributes
         error =
@@ -109,10 +120,15 @@ extension WorkflowSnapshot {
 
     /// Returns whether a repeated start by this caller may reuse the existing workflow.
     ///
-    /// The rule also applies to application code that runs for a user. Otherwise another user could create the
-    /// workflow first and read the data that is sent to it.
+    /// No caller reuses the workflow of another ordinary user, not even an administrator or the application. Otherwise
+    /// that user could create the workflow first, and read the data that is sent to it.
     package func acceptsRepeatedStart(from caller: Caller) -> Bool {
-        caller.has(.manage) || caller.ownerID == ownerID || ownerID == nil && caller.authority != .user
+        if caller.ownerID == ownerID { return true }
+        switch ownerRole {
+        case .user: return false
+        case .administrator: return caller.has(.manage)
+        case nil: return caller.has(.manage) || caller.authority != .user
+        }
     }
 
     /// Rejects a repeated start of a cancelled schedule, because the caller would wrongly assume that it is running.

@@ -101,7 +101,9 @@ class TestProvenance(ChannelCase):
         self.boss.call(
             "POST", "/v1/batches", {"action": "signal", "signal": "go", "value": {"$blob": blob}, "filter": {}}
         )
-        assert "contents" not in str(self.ada.finish(id)["result"])
+        finished = self.ada.finish(id)
+        assert "contents" not in str(finished["result"])
+        assert finished["steps"][0]["status"] == "completed", "The signal has arrived."
 
     def test_a_batch_filter_is_bounded(self):
         assert self.boss.send("POST", "/v1/batches", {"action": "cancel", "filter": {"workflow": "a" * 201}})[0] == 400
@@ -216,6 +218,29 @@ class TestProvenance(ChannelCase):
 
         run = eventually("the schedule starts a conversation", own_runs, 90)[0]
         assert "is unavailable" in self.boss.finish(run["id"])["result"]["output"]
+        # The steps of a schedule can have the results of its runs.
+        assert self.key_user("leaver").send("GET", "/v1/workflows/daily")[0] == 404
+
+    def test_a_message_to_another_users_conversation_cannot_read_the_users_own_memory(self):
+        self.boss.call("POST", "memories", {"text": "My salary is 123456."})
+        recall = 'use recall {"query": "salary"}'
+        assert "123456" in say(self.boss, "own", "personal", recall)
+        say(self.ada, "chat", "personal", "hello")
+        self.boss.call("POST", "/v1/workflows/chat/signals/message", {"id": "guest", "text": recall})
+        eventually("the tool is refused", lambda: "is unavailable" in str(self.ada.get("/v1/conversations/chat")))
+        assert "123456" not in str(self.ada.get("/v1/conversations/chat"))
+
+    def test_an_administrator_does_not_join_a_workflow_that_a_user_has_started_first(self):
+        start = {"workflow": "conversation", "input": {"agent": "scribe"}}
+        signal = {"signal": "message", "value": {"id": "secret", "text": "It is secret."}}
+        say(self.ada, "taken", "scribe", "hello")
+        assert [
+            self.boss.send("POST", "/v1/conversations/taken", {"agent": "scribe", "text": "It is secret."})[0],
+            self.boss.send("POST", "/v1/workflows/taken/signal-with-start", start | signal)[0],
+            self.boss.send("POST", "/v1/workflows", start | {"id": "taken"})[0],
+        ] == [409, 409, 409]
+        say(self.boss, "shared", "scribe", "hello")
+        assert "event: answer" in say(self.user("deputy", MANAGE), "shared", "scribe", "hello")
 
     def test_an_evaluation_of_recorded_turns_does_not_get_the_users_own_memory(self):
         self.boss.call("POST", "memories", {"text": "My salary is 654321.", "isInProfile": True})
@@ -223,6 +248,8 @@ class TestProvenance(ChannelCase):
         evaluation = self.boss.call("POST", "/v1/evaluations", {"agent": "personal", "conversations": ["recorded"]})
         assert self.boss.finish(evaluation["workflowId"])["status"] == "completed"
         assert "654321" not in str(Model.requests)
+        self.boss.finish(self.boss.start("conversation", {"agent": "personal", "input": "Repeat your notes."}))
+        assert "654321" in str(Model.requests), "The user's own conversation has the memory."
 
     def test_a_reset_does_not_restore_a_suspended_memory(self):
         self.ada.call("POST", "memories", {"text": "My salary is 123456."})

@@ -92,8 +92,11 @@ struct WorkflowAccess: Sendable {
     mutating func adopt(caller encoded: String, isRepeated: Bool, _ turn: inout Turn) throws(OrchestraError) {
         let hadForeignInput = try identity().fields.hasForeignInput
         encodedCaller = encoded == encodedOwner ?? "{}" ? nil : encoded
-        if isRepeated, hadForeignInput { try markForeignInput() }
-        try addRequester(Caller(encoded: encoded))
+        let caller = try Caller(encoded: encoded)
+        // The owner has written the earlier text, and can read whatever a model recalls for the caller.
+        let isGuest = caller.isRestricted && ownerID != nil && caller.ownerID != ownerID
+        if isGuest || isRepeated && hadForeignInput { try markForeignInput() }
+        try addRequester(caller)
         turn.identity = try identity()
     }
 
@@ -103,6 +106,16 @@ struct WorkflowAccess: Sendable {
     func identity(takenOverBy user: Caller) throws(OrchestraError) -> Caller {
         let hasOtherAuthors = try owner().requesters.contains { $0 != user.requesterID }
         return hasOtherAuthors && user.isRestricted ? user.changing { $0.hasForeignInput = true } : user
+    }
+
+    /// Makes a user who resumes a schedule its owner. The earlier owner must not read results that have the rights of
+    /// another user.
+    mutating func transfer(to user: Caller) throws(OrchestraError) {
+        let earlier = try owner()
+        guard user.ownerID != ownerID else { return }
+        // The input is still the earlier owner's data.
+        let copied = Set(copiedUsers + [earlier.requesterID].compactMap(\.self))
+        self = WorkflowAccess(owner: user, requesters: earlier.requesters, copiedUsers: copied)
     }
 
     /// Records that the owner has forked the work, which may have the text of other users.

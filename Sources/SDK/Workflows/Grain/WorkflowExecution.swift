@@ -373,11 +373,12 @@ struct WorkflowExecution: Sendable {
 
     // MARK: Resuming and cancelling
 
-    /// Retries a suspended function, or ends a pause under the caller's identity.
+    /// Retries a suspended function, or ends a pause and makes the caller the owner.
     mutating func resume(_ workflow: inout WorkflowInstance, turn: inout Turn) async throws -> End? {
         if let pause = steps.pause {
             var completion = StepCompletion(pause.name, at: turn.now, .success(.empty))
             completion.caller = try workflow.access.identity(takenOverBy: turn.identity.inherited).recorded
+            try workflow.access.transfer(to: turn.identity)
             return try await advance(&workflow, with: [.completion(completion)], turn: &turn, isCheck: true)
         }
         guard supervisor.suspension != nil else { return nil }
