@@ -48,14 +48,15 @@ class TestBlobMemory(ChannelCase):
         headers = {"Authorization": f"Bearer {user.key}", "Content-Type": "image/png"}
         return request(self.cluster.gateway, "POST", "/v1/blobs", os.urandom(size), headers).body["id"]
 
-    def open_response(self, user, path):
+    def open_response(self, user, path, body=None):
         """Sends a request, and returns the response, whose body has not been read."""
         connection = http.client.HTTPConnection(self.cluster.gateway.removeprefix("http://"), timeout=60)
         self.cleanup.callback(connection.close)
         connection.connect()
         # Otherwise the kernel could enlarge its buffer and accept the whole response.
         connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 64 << 10)
-        connection.request("GET", path, headers={"Authorization": f"Bearer {user.key}"})
+        headers = {"Authorization": f"Bearer {user.key}", "Content-Type": "application/json"}
+        connection.request("GET" if body is None else "POST", path, body, headers)
         response = connection.getresponse()
         self.cleanup.callback(response.close)
         return response
@@ -112,3 +113,19 @@ class TestBlobMemory(ChannelCase):
 
         # The gateway disconnects the client that does not read.
         eventually("the memory is free", lambda: mallory.send("GET", "/v1/workflows/large/fixture")[0] == 200, 120)
+
+    def test_an_unread_event_stream_does_not_keep_its_memory(self):
+        mallory = self.user("mallory")
+        blob = self.upload(mallory, 10 << 20)
+        # The stream loads the message only after its response has begun.
+        body = json.dumps({"agent": "scribe", "text": "a" * 20_000_000})
+        unread = self.open_response(mallory, "/v1/conversations/chat", body)
+        assert unread.status == 200
+
+        def download_status():
+            response = self.open_response(mallory, f"/v1/blobs/{blob}")
+            response.read()
+            return response.status
+
+        eventually("the stream has the memory", lambda: download_status() == 503)
+        eventually("the memory is free", lambda: download_status() == 200, 120)

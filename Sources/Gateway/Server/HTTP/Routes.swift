@@ -187,7 +187,8 @@ package struct Routes {
             context.audit?.write(status: "received")
             do {
                 var response = try await handler(request, context)
-                if let account = context.scope.blobAccount, !account.isEmpty {
+                // The body of a stream has no length, and can load its values later.
+                if let account = context.scope.blobAccount, !account.isEmpty || response.body.contentLength == nil {
                     response.keepUntilSent(account, on: context.channel)
                 }
                 context.audit?.write(status: "\(response.status.code)")

@@ -71,6 +71,7 @@ import Testing
     @Test func aReservationContinuesWhenAnotherAccountCloses() async throws {
         let overdrawn = try account("acme", loading: 1_000)
         let waiting = try account("acme")
+        #expect(try !waiting.reserveIfAvailable(1_000))
         async let reservation: Void = waiting.reserve(1_000)
         await Task.yield()
         overdrawn.close()
