@@ -60,6 +60,7 @@ struct ApprovalFeed: Sendable {
                 page = try await retryingOutages {
                     try await session.notifications(after: cursor, limit: 20, waitingUpTo: .seconds(30))
                 }
+                backoff.reset()
                 // The deletion of an empty inbox causes no error, so its subscription is renewed after each wait.
                 if page.cursor == 0 { isSubscribed = false }
             } catch let error as OrchestraError where error.code == .invalidArgument && cursor > 0 {
