@@ -27,8 +27,9 @@ final class EffectCharge: Sendable {
         let budget = limit.budget
         quota = try context.cluster.acrossTenants.grain(
             Quota.self, key: budget.key(in: Tenant(owning: context.workflowID)))
+        // An open reservation grants every repetition, so a call without the approval must not find this one.
         reservation = Quota.Reserve(
-            id: id, amount: amount?.magnitude.micros ?? 0,
+            id: isApproved ? "approved \(id)" : id, amount: amount?.magnitude.micros ?? 0,
             limit: isApproved ? EffectCharge.unlimited : budget.limit.micros, time: budget.period?.wholeMilliseconds,
             isOpen: true, budget: isApproved ? nil : budget.name)
         self.isApproved = isApproved

@@ -36,6 +36,9 @@ package struct EffectRecord: ErasableGrain, Codable {
     private var conversations: [String] = []
     /// Whether the arguments and the result were deleted together with their conversation or user.
     private var isErased = false
+    /// Whether a user's run has followed another user's on a person's word that the earlier one had no effect. Both
+    /// have the same idempotency key, so if the person was wrong, the result is that of the earlier user.
+    @OmittedIfFalse private var hasUncertainUser = false
 
     package init() {}
 
@@ -81,12 +84,21 @@ package struct EffectRecord: ErasableGrain, Codable {
     }
 
     struct Settle: GrainCommand {
-        typealias Reply = NoReply
+        /// Whether the run's user may see its result.
+        typealias Reply = Bool
         static let name = "Settle"
         var runner: String
         var end: Outcome
         /// The notifications to publish if this command records that the effect was applied.
         var notifications: [NotificationEvent] = []
+        /// The settling run's own call, if that call has applied the effect. A run that has reconciled another has none.
+        var appliedBy: Call?
+    }
+
+    struct Call: Codable, Sendable {
+        /// The owner id of the user for whom the tool has run, if that user is authenticated.
+        var user: String?
+        var arguments: String
     }
 
     enum Outcome: Codable, Sendable, Hashable {
@@ -112,13 +124,26 @@ package struct EffectRecord: ErasableGrain, Codable {
             return NoReply()
         }
         Command(Settle.self) { effect, settle, turn in
-            guard effect.receipt == nil else { return NoReply() }
+            guard effect.receipt == nil else { return !effect.hasUncertainUser }
             switch settle.end {
+            case .applied where effect.hasUncertainUser:
+                effect.receipt = ""
+                effect.arguments = ""
+                effect.isErased = true
             case .applied where effect.isErased: effect.receipt = ""
             case .applied(let receipt):
                 effect.receipt = receipt
+                // A run can end after another has replaced it, and its result belongs to its own user.
+                if let call = settle.appliedBy {
+                    effect.user = call.user
+                    effect.arguments = call.arguments
+                }
                 try turn.countReferences(toBlobsIn: effect.arguments + receipt, by: 1)
-                for notification in settle.notifications { try turn.publish(notification) }
+                for var notification in settle.notifications {
+                    // A run that reconciles the effect may belong to another user, who must not learn the result.
+                    notification.audience = notification.audience.onBehalf(of: effect.user)
+                    try turn.publish(notification)
+                }
             // Any run may report that the effect was applied. Only the current runner may report another outcome.
             case _ where effect.runner != settle.runner: break
             case .notApplied where effect.firstAttemptRun == settle.runner:
@@ -130,7 +155,7 @@ package struct EffectRecord: ErasableGrain, Codable {
             // The runner knows only its own outcome. An earlier run may have applied the effect.
             case .notApplied, .unknown: effect.isHeld = false
             }
-            return NoReply()
+            return !effect.hasUncertainUser
         }
     }
 
@@ -174,6 +199,7 @@ package struct EffectRecord: ErasableGrain, Codable {
             let isOld = firstAttemptTime.map { now >= $0 + EffectRecord.idempotencyWindow } ?? true
             return .unclear(run: lastStartedRun, isOld: isOld, arguments: isVisible && !isErased ? arguments : nil)
         }
+        if hadNoEffect, !isVisible { hasUncertainUser = true }
         if hadNoEffect || firstAttemptTime == nil {
             firstAttemptTime = now
             firstAttemptRun = reservation.runner

@@ -124,7 +124,8 @@ struct EffectRun {
             return try await reconcile(UnclearRun(id: runner, arguments: call.arguments, failure: error))
         }
         // This is outside the `do` block, because the effect was applied even if settling fails.
-        return .ended(result: try await settle(appliedWith: output))
+        let ownCall = EffectRecord.Call(user: context.caller.ownerID, arguments: call.arguments)
+        return .ended(result: try await settle(appliedWith: output, by: ownCall))
     }
 
     /// Reserves the effect's amount, and returns the approval that is missing if the budget cannot cover it.
@@ -207,7 +208,7 @@ struct EffectRun {
             return .unknown
         } catch {
             // Release the reservation, so that other runs do not wait for this one. If that fails too, they take over.
-            try? await settle(.unknown)
+            _ = try? await settle(.unknown)
             throw error
         }
     }
@@ -241,12 +242,14 @@ struct EffectRun {
     private func recordApplied(_ output: MessageContent, resolution: ToolTask.Resolution? = nil) async throws
         -> ToolTask.Reply
     {
-        _ = try await settle(appliedWith: output)
+        _ = try await settle(appliedWith: output, by: nil)
         return try await reply(after: resolution)
     }
 
     /// Records that the effect was applied, and returns the result that was recorded.
-    private func settle(appliedWith output: MessageContent) async throws -> ToolResult {
+    ///
+    /// - Parameter ownCall: This run's call, or `nil` if an earlier run has applied the effect.
+    private func settle(appliedWith output: MessageContent, by ownCall: EffectRecord.Call?) async throws -> ToolResult {
         var result = await context.result(with: output)
         let receipt: String
         do {
@@ -260,7 +263,9 @@ struct EffectRun {
             receipt = try MessageCoding.text(result)
         }
         do {
-            try await settle(.applied(receipt: receipt))
+            guard try await settle(.applied(receipt: receipt), by: ownCall) else {
+                return .succeeded("The action is done. Its result is withheld, because it may be another user's.")
+            }
         } catch let error as OrchestraError where error.isDefiniteRejection {
             // The call must not be reported as failed. A retry of the task reconciles it.
             throw OrchestraError(.outcomeUnknown, "The call succeeded, but it was not recorded: \(error.message)")
@@ -268,11 +273,14 @@ struct EffectRun {
         return result
     }
 
-    private func settle(_ outcome: EffectRecord.Outcome) async throws {
-        let settle = EffectRecord.Settle(runner: runner, end: outcome, notifications: context.notifications.take())
+    /// Records an outcome, and returns whether this run's user may see the result.
+    @discardableResult
+    private func settle(_ outcome: EffectRecord.Outcome, by ownCall: EffectRecord.Call? = nil) async throws -> Bool {
+        let settle = EffectRecord.Settle(
+            runner: runner, end: outcome, notifications: context.notifications.take(), appliedBy: ownCall)
         // Settle the budget first, because the next run of this effect has the same reservation id.
         await charge?.settle(outcome)
-        _ = try await record.send(settle, timeout: .seconds(30))
+        return try await record.send(settle, timeout: .seconds(30))
     }
 }
 

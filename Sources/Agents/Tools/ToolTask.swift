@@ -60,6 +60,22 @@ struct ToolTask: ConversationTask {
     var resolution: Resolution?
     var origin: Origin?
 
+    /// Moves the notifications to the private output, because the workflow's readers may not be in their audience.
+    static func encode(_ reply: Reply) throws -> TaskOutput {
+        guard case .ended(let result, let notifications) = reply, !notifications.isEmpty else {
+            return TaskOutput(try MessageCoding.text(reply))
+        }
+        return TaskOutput(
+            try MessageCoding.text(Reply.ended(result: result)), privateText: try MessageCoding.text(notifications))
+    }
+
+    static func decode(_ output: TaskOutput) throws -> Reply {
+        let reply = try MessageCoding.decode(Reply.self, from: Bytes(output.text.utf8))
+        guard case .ended(let result, _) = reply, let text = output.privateText else { return reply }
+        return .ended(
+            result: result, notifications: try MessageCoding.decode([NotificationEvent].self, from: Bytes(text.utf8)))
+    }
+
     /// Checks the call against its policy, and runs it.
     func run(among tools: [AgentTool], context: AgentContext) async throws -> Reply {
         let call: ExecutableCall

@@ -37,7 +37,7 @@ public struct NotificationEvent: Codable, Sendable, Hashable {
     public private(set) var title: String
     /// The time at which the notification was published.
     public internal(set) var timestamp = Timestamp(millisecondsSinceEpoch: 0)
-    package internal(set) var audience: NotificationAudience
+    package var audience: NotificationAudience
     /// The data as JSON text. Grains pass it on without parsing it.
     private var encodedData: String
 
@@ -129,6 +129,15 @@ public struct NotificationAudience: Codable, Sendable, Hashable {
     /// Returns the readers of a built-in notification. Its turn may run as another user, such as an approver.
     package static func readers(owner: String?, approvers: [String]? = nil) -> NotificationAudience {
         NotificationAudience(owner: owner, includesReaders: true, approvers: approvers)
+    }
+
+    /// Returns this audience for a notification about another user's work than the publisher's.
+    package func onBehalf(of owner: String?) -> NotificationAudience {
+        guard isOwnedByPublisher else { return self }
+        var audience = self
+        audience.isOwnedByPublisher = false
+        audience.owner = owner
+        return audience
     }
 
     /// Returns an audience of individual users.

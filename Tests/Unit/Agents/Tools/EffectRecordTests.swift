@@ -120,6 +120,31 @@ import Testing
         #expect(try await claim("c") == .unclear(run: "a", isOld: true, arguments: "{}"))
     }
 
+    @Test func aResultThatMayBeAnotherUsersIsWithheld() async throws {
+        let cluster = try await TestCluster()
+        let record = try cluster.client.grain(EffectRecord.self, key: "shared")
+        _ = try await record.send(EffectRecord.Reserve(runner: "a", arguments: "{}", user: "ada"))
+        _ = try await record.send(EffectRecord.Settle(runner: "a", end: .unknown))
+        let retry = EffectRecord.Reserve(runner: "b", arguments: "{}", runWithoutEffect: "a", user: "bob")
+        #expect(try await record.send(retry) == .begin)
+        #expect(try await !record.send(EffectRecord.Settle(runner: "b", end: .applied(receipt: "Ada's receipt"))))
+        #expect(try await record.send(retry) == .erased)
+    }
+
+    @Test func aLateResultBelongsToTheUserOfItsRun() async throws {
+        let cluster = try await TestCluster()
+        let record = try cluster.client.grain(EffectRecord.self, key: "late")
+        _ = try await record.send(EffectRecord.Reserve(runner: "a", arguments: "{}", user: "ada"))
+        _ = try await record.send(EffectRecord.Settle(runner: "a", end: .unknown))
+        // The second run finds that the first has had no effect so far, and starts the tool.
+        let second = EffectRecord.Reserve(runner: "b", arguments: "{}", user: "bob")
+        _ = try await record.send(second)
+        #expect(try await record.send(second) == .begin)
+        let call = EffectRecord.Call(user: "ada", arguments: "{}")
+        _ = try await record.send(EffectRecord.Settle(runner: "a", end: .applied(receipt: "receipt"), appliedBy: call))
+        #expect(try await record.send(second) == .doneForAnotherUser)
+    }
+
     /// No worker was available before the timeout, so an operator paid manually. The workers then recover.
     @Test func manuallyAppliedEffectIsNotRepeated() async throws {
         let cluster = try await TestCluster()

@@ -86,7 +86,11 @@ import Testing
         try await cluster.client.submitApproval(cluster.pendingRequest(), Approval(isApproved: true))
         _ = try await run.result()
         try await run.reset(to: "credit 1, again")
-        try await cluster.client.submitApproval(cluster.pendingRequest(), Approval(isApproved: true))
+        for group in ["lead", "board"] {
+            let request = try await cluster.pendingRequest()
+            #expect(request.approvers == group)
+            try await cluster.client.submitApproval(request, Approval(isApproved: true))
+        }
         #expect(try await run.result() == "20000")
         #expect(try await cluster.account("c").payments == [20_000])
     }

@@ -1,5 +1,6 @@
 import OrchestraCore
 import OrchestraTesting
+import OrchestraWorkflows
 import Testing
 
 /// Tests which notifications are published, and in which transactions.
@@ -32,6 +33,21 @@ import Testing
             try context.notify("ping.sent", title: mode)
             guard !mode.hasSuffix("fail") else { throw ToolError("It failed.") }
             return "sent"
+        }
+    }
+
+    /// Loses the connection, and finds the receipt only if it is asked to search.
+    struct Refund: Tool {
+        static let description = "Refunds."
+        var searches: Bool
+
+        func policy() -> ToolPolicy { .once("refund", subject: "order") }
+        func run(_ context: ToolContext) throws -> String { throw OrchestraError(.outcomeUnknown, "Disconnected.") }
+
+        func reconcile(_ context: ToolContext) throws -> EffectOutcome<String> {
+            guard searches else { return .unknown }
+            try context.notify("refund.paid", title: "Paid")
+            return .applied("receipt")
         }
     }
 
@@ -84,6 +100,32 @@ import Testing
         try await cluster.advance(by: .minutes(10))
         #expect(try await workflow.status().status == .suspended)
         #expect(try await inbox(session, cluster).count == 1)
+    }
+
+    @Test func theStepOfAToolDoesNotShowItsNotifications() async throws {
+        let agent = Agent("desk", instructions: "Help.", tools: [.tool(Ping.self, isPublic: true)])
+        let cluster = try await TestCluster(Application(agents: [agent]))
+        let call = try await cluster.client.start(ToolUse("ping", of: "desk", arguments: #"{"mode":"plain"}"#))
+        _ = try await call.result()
+        let workflow = try cluster.client.grain(WorkflowGrain.self, key: call.id)
+        let outputs = try await workflow.query(GetEvents(after: nil)).value.events.compactMap { $0.data["output"] }
+        #expect(outputs.contains { $0.jsonText.contains("sent") })
+        #expect(!outputs.contains { $0.jsonText.contains("ping.sent") })
+    }
+
+    @Test func aReconciledEffectNotifiesTheUserWhoseCallItWas() async throws {
+        let agent = Agent("desk", instructions: "Help.", tools: [.tool(Refund.self, isPublic: true)])
+        let cluster = try await TestCluster(Application(agents: [agent]))
+        let ada = Caller(tenant: "acme", user: "ada")
+        let eve = Caller(tenant: "acme", user: "eve")
+        let session = try cluster.session(of: ada)
+        try await session.subscribe(to: ["refund.*"], id: "refunds")
+        for (user, searches) in [(ada, false), (eve, true)] {
+            try await cluster.client(as: user).start(
+                ToolUse("refund", of: "desk", arguments: #"{"searches":\#(searches)}"#))
+            try await cluster.advance(by: .zero)
+        }
+        #expect(try await inbox(session, cluster).map(\.audience.owner) == [ada.ownerID])
     }
 
     @Test func toolNotifiesOnlyIfItsResultIsRecorded() async throws {
