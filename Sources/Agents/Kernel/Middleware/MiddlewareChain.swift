@@ -23,11 +23,29 @@ package struct MiddlewareSubject: Codable, Sendable {
         self.request = request
     }
 
-    /// Returns the text that an approver sees. For a model request, that is its last message.
+    /// Returns the text that an approver sees.
     fileprivate func details(at stage: Middleware.Stage) -> String {
-        guard stage != .toolCall else { return call.arguments }
-        let parts = stage == .modelRequest ? request.messages.last?.parts ?? [] : content.parts
-        return parts.compactMap { $0.text ?? $0.attachment.map { "[\($0.label)]" } }.joined(separator: "\n")
+        switch stage {
+        case .toolCall: call.arguments
+        case .modelRequest: requestDetails
+        case .input, .toolResult, .output: MiddlewareSubject.describe(content.parts)
+        }
+    }
+
+    /// All messages of the model request except the agent's instructions. The last one alone would not do, because a
+    /// caller can also supply the earlier ones.
+    private var requestDetails: String {
+        let messages = request.messages.dropFirst(request.messages.first?.role == .system ? 1 : 0)
+        func describe(_ message: ChatMessage) -> String {
+            let calls = message.toolCalls.map { ContentPart.text("\($0.name) \($0.arguments)") }
+            return MiddlewareSubject.describe(message.parts + calls)
+        }
+        if messages.count == 1, let only = messages.first { return describe(only) }
+        return messages.map { "\($0.role.rawValue): \(describe($0))" }.joined(separator: "\n\n")
+    }
+
+    private static func describe(_ parts: [ContentPart]) -> String {
+        parts.compactMap { $0.text ?? $0.attachment.map { "[\($0.label)]" } }.joined(separator: "\n")
     }
 }
 

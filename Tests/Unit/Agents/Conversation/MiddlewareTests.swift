@@ -123,6 +123,15 @@ import Testing
         if isApproved { #expect(prompts.values.count == 2, "An approval repeats no model request.") }
     }
 
+    @Test func theApproverOfAModelRequestSeesItsHistory() async throws {
+        let (cluster, _) = try await start(
+            Self.middleware(at: .modelRequest) { _ in .requireApproval(approvers: "lead", timeout: .hours(1)) })
+        var conversation = Conversation(with: "desk", input: "Hi.")
+        conversation.history = [.user("A secret."), .assistant("Noted.")]
+        try await cluster.client.start(conversation)
+        #expect(try await cluster.pendingRequest().details == "user: A secret.\n\nassistant: Noted.\n\nuser: Hi.")
+    }
+
     @Test func resetToAModelRequestRequiresAllItsApprovals() async throws {
         let guards = ["lead", "board"].map { group in
             Middleware.modelRequest(group) { _, _ in .requireApproval(approvers: group, timeout: .hours(1)) }
