@@ -16,10 +16,25 @@ extension OrchestraClient {
     /// - Parameters:
     ///   - id: The conversation's id, with 1 to 512 bytes.
     ///   - agent: The agent's name. An agent that was created from a closure receives each message without the history.
+    ///   - isShared: Pass `true` to join a conversation that another user has started, whichever agent it has. That user
+    ///     can read your messages. The default is `false`.
     /// - Returns: A reference that sends messages to the conversation.
-    /// - Throws: `OrchestraError` with `conflict` if the id belongs to a conversation with another agent.
-    public func conversation(_ id: String, with agent: String) async throws(OrchestraError) -> ConversationReference {
-        ConversationReference(id: try await start(Conversation(with: agent), id: id).id, cluster: self)
+    /// - Throws: `OrchestraError` with `conflict` if the id belongs to a conversation with another agent or of another
+    ///   user, and `isShared` is `false`.
+    public func conversation(
+        _ id: String, with agent: String, isShared: Bool = false
+    ) async throws(OrchestraError) -> ConversationReference {
+        do {
+            return ConversationReference(id: try await start(Conversation(with: agent), id: id).id, cluster: self)
+        } catch {
+            guard isShared, error.code == .conflict else { throw error }
+            // The query also checks that this caller may send messages to the workflow.
+            let existing = try grain(WorkflowGrain.self, key: id)
+            guard try await existing.query(GetStatus(requiring: .change)).value.workflow == Conversation.name else {
+                throw error
+            }
+            return ConversationReference(id: existing.id.key, cluster: self)
+        }
     }
 }
 

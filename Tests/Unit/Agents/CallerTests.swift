@@ -85,7 +85,11 @@ import Testing
         for (client, name) in [
             (ada, "acme/ada"), (max, "acme/max"), (cluster.client, "acme/anonymous"), (ada, "acme/ada"),
         ] {
-            #expect(try await client.conversation("~acme~chat", with: "teller").send("whoAmI") == "\(name) [] -")
+            let chat = try await client.conversation("~acme~chat", with: "teller", isShared: true)
+            #expect(try await chat.send("whoAmI") == "\(name) [] -")
+        }
+        for client in [max, cluster.client] {
+            await expectError(.conflict) { _ = try await client.conversation("~acme~chat", with: "teller") }
         }
     }
 

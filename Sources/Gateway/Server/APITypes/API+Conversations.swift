@@ -19,6 +19,8 @@ extension API {
         var ifBusy: BusyPolicy?
         /// Whether the stream includes the model's reasoning.
         var reasoning: Bool?
+        /// Whether to join the conversation if another user has started it.
+        var shared: Bool?
 
         static var constraints: [FieldConstraint] {
             [

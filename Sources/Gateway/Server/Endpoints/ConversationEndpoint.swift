@@ -76,7 +76,7 @@ struct ConversationEndpoint: Sendable {
         let message = Message(
             text: body.text, attachments: stored, id: body.message, ifBusy: body.ifBusy ?? .queue,
             includesReasoning: body.reasoning ?? false)
-        let conversation = try await calls.cluster.conversation(id, with: agent)
+        let conversation = try await calls.cluster.conversation(id, with: agent, isShared: body.shared ?? false)
         let stream = WorkStream<API.EncodedEvent> { emit in
             let end = await answer(in: conversation, to: message) { emit($0.encoded) }
             if let end { emit(end) }

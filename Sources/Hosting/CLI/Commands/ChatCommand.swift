@@ -37,6 +37,9 @@ struct ChatCommand: ApplicationCommand {
     @Flag(help: "Print the model's reasoning to standard error.")
     var reasoning = false
 
+    @Flag(help: "Join the conversation even if a user has started it. That user can read your messages.")
+    var shared = false
+
     @OptionGroup var cluster: SiloOptions
 
     func run(_ application: AssembledApplication) async throws {
@@ -52,7 +55,7 @@ struct ChatCommand: ApplicationCommand {
         var attachments = try attach.map(ChatCommand.attachment)
         let client = try await cluster.client()
         let id = id ?? "chat-\(UUID().uuidString.lowercased().prefix(8))"
-        let chat = try await client.conversation(id, with: agent)
+        let chat = try await client.conversation(id, with: agent, isShared: shared)
         let isTerminal = isatty(STDIN_FILENO) == 1
         if isTerminal { Console.printError("Conversation \(id) with \(agent). Press Ctrl-D to exit.") }
         while let line = await ChatCommand.line(prompt: isTerminal ? "> " : nil) {

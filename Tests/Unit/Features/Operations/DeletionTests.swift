@@ -203,7 +203,9 @@ func failure(of body: () async throws -> Any) async -> OrchestraError.Code? {
     }
 
     @Test func replacingAFinishedRunKeepsItsDecisions() async throws {
-        let first = try await ada.start(Asking(details: "100"), id: "ask")
+        // Only administrators can replace each other's runs.
+        let administrator = try cluster.client(as: Caller(tenant: "acme", user: "ada"), canManage: true)
+        let first = try await administrator.start(Asking(details: "100"), id: "ask")
         try await cluster.client.workflow(Asking.self, id: first.id).submitApproval("ask", Approval(isApproved: true))
         _ = try await first.result()
         let second = try await boss.signalWithStart(Asking(details: "harmless"), id: "ask", signal: "go", "")
