@@ -1,31 +1,43 @@
 import Dispatch
 import Foundation
 package import Logging
+import OrchestraCore
 import Synchronization
 
-/// Warns about agents and activities that block the threads that all tasks of a worker share.
+/// Warns about agents and activities that block the threads that a tenant's tasks share.
 ///
-/// Each agent has an executor that records when one of its jobs holds a thread. A separate thread checks those records,
+/// Each task has an executor that records when one of its jobs holds a thread. A separate thread checks those records,
 /// because a Swift task could not run while all shared threads are blocked.
 package final class BlockingMonitor: Sendable {
+    /// Runs the jobs of one task on its tenant's threads, and records them.
     private final class Executor: TaskExecutor {
-        let agent: String
-        /// The number of checks that each running job has outlasted, by job number.
-        let jobs = Mutex<(next: Int, checks: [Int: Int])>((0, [:]))
+        private let threads: TenantExecutor
+        private let running: RunningJobs
 
-        init(agent: String) { self.agent = agent }
+        init(tenant: Tenant, running: RunningJobs) {
+            threads = TenantExecutor(tenant)
+            self.running = running
+        }
 
         func enqueue(_ job: consuming ExecutorJob) {
             let job = UnownedJob(job)
-            DispatchQueue.global().async { [self] in
-                let number = jobs.withLock { jobs in
-                    jobs.next += 1
-                    jobs.checks[jobs.next] = 0
-                    return jobs.next
-                }
-                job.runSynchronously(on: asUnownedTaskExecutor())
-                jobs.withLock { $0.checks[number] = nil }
+            threads.execute { [self] in running.record { job.runSynchronously(on: asUnownedTaskExecutor()) } }
+        }
+    }
+
+    /// The jobs of one agent that hold a thread.
+    private final class RunningJobs: Sendable {
+        /// The number of checks that each running job has outlasted, by job number.
+        private let jobs = Mutex<(next: Int, checks: [Int: Int])>((0, [:]))
+
+        func record(_ job: () -> Void) {
+            let number = jobs.withLock { jobs in
+                jobs.next += 1
+                jobs.checks[jobs.next] = 0
+                return jobs.next
             }
+            job()
+            jobs.withLock { $0.checks[number] = nil }
         }
 
         /// Counts one check, and returns the number of jobs that have outlasted `limit` checks.
@@ -42,22 +54,22 @@ package final class BlockingMonitor: Sendable {
     private static let checksUntilBlocking = 4
     private static let warningInterval = Duration.seconds(60)
 
-    private let executors: [String: Executor]
+    private let runningJobs: [String: RunningJobs]
     private let stop = DispatchSemaphore(value: 0)
 
-    /// Creates the executors and starts the monitor's thread, which ends when the monitor is released.
+    /// Starts the monitor's thread, which ends when the monitor is released.
     package init(agents: some Sequence<String>, logger: Logger) {
-        executors = Dictionary(uniqueKeysWithValues: agents.map { ($0, Executor(agent: $0)) })
-        Thread.detachNewThread { [executors, stop] in
+        runningJobs = Dictionary(uniqueKeysWithValues: agents.map { ($0, RunningJobs()) })
+        Thread.detachNewThread { [runningJobs, stop] in
             var quietUntil: [String: ContinuousClock.Instant] = [:]
             while stop.wait(timeout: .now() + BlockingMonitor.interval) == .timedOut {
-                for executor in executors.values {
-                    let count = executor.check(limit: BlockingMonitor.checksUntilBlocking)
-                    guard count > 0, quietUntil[executor.agent].map({ $0 <= .now }) ?? true else { continue }
-                    quietUntil[executor.agent] = .now + BlockingMonitor.warningInterval
+                for (agent, jobs) in runningJobs {
+                    let count = jobs.check(limit: BlockingMonitor.checksUntilBlocking)
+                    guard count > 0, quietUntil[agent].map({ $0 <= .now }) ?? true else { continue }
+                    quietUntil[agent] = .now + BlockingMonitor.warningInterval
                     logger.warning(
                         "A task is blocking its thread, which delays other tasks. Wrap the work in runBlocking.",
-                        metadata: ["agent": "\(executor.agent)", "threads": "\(count)"])
+                        metadata: ["agent": "\(agent)", "threads": "\(count)"])
                 }
             }
         }
@@ -65,7 +77,10 @@ package final class BlockingMonitor: Sendable {
 
     deinit { stop.signal() }
 
-    func executor(for agent: String) -> (any TaskExecutor)? { executors[agent] }
+    /// Returns the executor for one task of an agent, or `nil` if the agent is unknown.
+    func executor(for agent: String, in tenant: Tenant) -> (any TaskExecutor)? {
+        runningJobs[agent].map { Executor(tenant: tenant, running: $0) }
+    }
 }
 
 /// Runs synchronous work on a thread of its own, so that it does not delay the worker's other tasks.

@@ -194,8 +194,8 @@ package struct TaskExecution: Sendable {
         try await withThrowingTaskGroup(of: TaskOutput?.self) { group in
             defer { group.cancelAll() }
             group.addTask {
-                let output = try await deadlines.run(until: context.deadline, on: blocking?.executor(for: handler.name))
-                {
+                let executor = blocking?.executor(for: handler.name, in: Tenant(owning: task.workflowId))
+                let output = try await deadlines.run(until: context.deadline, on: executor) {
                     try await handler.run(TaskKind(task.kind), context: context)
                 }
                 guard let output else { throw TaskTimedOut() }

@@ -1,5 +1,6 @@
 """Sends hostile ids and oversized or deeply nested values to every operation of the OpenAPI document."""
 
+import concurrent.futures
 import contextlib
 import json
 import os
@@ -219,3 +220,16 @@ class TestCrowdedPartition(ChannelCase):
         ada = self.user("ada", tenant="other")
         events = ada.call("POST", "/v1/conversations/chat", {"agent": "clerk", "text": "Hi."})
         assert "event: answer" in events, events
+
+
+@pytest.mark.cluster(shared=False)
+class TestExpensiveRequests(ChannelCase):
+    def test_expensive_requests_delay_only_their_own_tenant(self):
+        mallory, ada = self.user("mallory"), self.user("ada", tenant="other")
+        count = 6 * os.cpu_count()
+        body = {"texts": ["*a* " * 8_000] * 8}
+        with concurrent.futures.ThreadPoolExecutor(count) as pool:
+            requests = [pool.submit(mallory.call, "POST", "/v1/markdown", body) for _ in range(count)]
+            concurrent.futures.wait(requests, return_when=concurrent.futures.FIRST_COMPLETED)
+            assert "event: answer" in ada.call("POST", "/v1/conversations/chat", {"agent": "clerk", "text": "Hi."})
+            assert sum(request.done() for request in requests) < count * 3 / 4, "The other tenant has had to wait."

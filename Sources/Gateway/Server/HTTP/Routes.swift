@@ -186,7 +186,7 @@ package struct Routes {
             // If the gateway crashes before it responds, this line remains.
             context.audit?.write(status: "received")
             do {
-                var response = try await handler(request, context)
+                var response = try await context.caller.homeTenant.compute { try await handler(request, context) }
                 // The body of a stream has no length, and can load its values later.
                 if let account = context.scope.blobAccount, !account.isEmpty || response.body.contentLength == nil {
                     response.keepUntilSent(account, on: context.channel)

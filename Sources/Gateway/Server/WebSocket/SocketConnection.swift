@@ -40,7 +40,8 @@ final class SocketConnection: Sendable {
         await withDiscardingTaskGroup { group in
             group.addTask { await self.closeWhenNecessary() }
             while let message = try? await socket.receive(), await checkCredential() {
-                if let stream = await handle(message) { group.addTask { await stream() } }
+                let stream = await context.caller.homeTenant.compute { await handle(message) }
+                if let stream { group.addTask { await stream() } }
             }
             group.cancelAll()
         }

@@ -1,0 +1,81 @@
+import Dispatch
+import Foundation
+import Synchronization
+
+/// Runs the jobs of a tenant's tasks on threads that no other tenant's jobs wait for.
+///
+/// Swift's shared pool has one thread for each processor and cannot interrupt a job. A few requests with large input
+/// would therefore delay everyone. The operating system does interrupt threads, so with threads of its own, a tenant
+/// that computes all the time only takes its share of the processors.
+///
+/// All executors of one tenant share its threads, which exist only while it has jobs. Work without a tenant uses the
+/// shared pool.
+package final class TenantExecutor: TaskExecutor {
+    package typealias Job = @Sendable () -> Void
+
+    /// The jobs of one tenant that wait for a thread, in arrival order.
+    private struct Backlog {
+        var threadCount = 0
+        private var newest: [Job] = []
+        /// The earlier jobs, in reverse order.
+        private var oldest: [Job] = []
+
+        mutating func append(_ job: @escaping Job) { newest.append(job) }
+
+        mutating func popFirst() -> Job? {
+            if oldest.isEmpty { oldest = exchange(&newest, with: []).reversed() }
+            return oldest.popLast()
+        }
+    }
+
+    private static let threadsPerTenant = max(2, ProcessInfo.processInfo.activeProcessorCount)
+    private static let backlogs = Mutex<[Tenant: Backlog]>([:])
+
+    private let tenant: Tenant
+
+    package init(_ tenant: Tenant) {
+        self.tenant = tenant
+    }
+
+    package func enqueue(_ job: consuming ExecutorJob) {
+        let job = UnownedJob(job)
+        execute { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
+    }
+
+    /// Runs a closure on one of the tenant's threads.
+    package func execute(_ job: @escaping Job) {
+        guard tenant != .none else { return DispatchQueue.global().async(execute: job) }
+        let needsThread = TenantExecutor.backlogs.withLock { backlogs in
+            backlogs[tenant, default: Backlog()].append(job)
+            guard backlogs[tenant]?.threadCount != TenantExecutor.threadsPerTenant else { return false }
+            backlogs[tenant]?.threadCount += 1
+            return true
+        }
+        guard needsThread else { return }
+        // Unlike the global queue, a serial queue gets a thread even if all processors are busy.
+        DispatchQueue(label: "orchestra-tenant").async {
+            while let job = self.takeJobOrGiveUpThread() { job() }
+        }
+    }
+
+    private func takeJobOrGiveUpThread() -> Job? {
+        TenantExecutor.backlogs.withLock { backlogs in
+            if let job = backlogs[tenant]?.popFirst() { return job }
+            backlogs[tenant]?.threadCount -= 1
+            if backlogs[tenant]?.threadCount == 0 { backlogs[tenant] = nil }
+            return nil
+        }
+    }
+}
+
+extension Tenant {
+    /// Runs work that a user of this tenant has asked for, including its child tasks, on a ``TenantExecutor``.
+    package func compute<Value, Failure>(
+        _ work: nonisolated(nonsending) () async throws(Failure) -> Value
+    ) async throws(Failure) -> Value {
+        guard self != .none else { return try await work() }
+        let executor = TenantExecutor(self)
+        defer { withExtendedLifetime(executor) {} }
+        return try await withTaskExecutorPreference(executor) { () async throws(Failure) in try await work() }
+    }
+}

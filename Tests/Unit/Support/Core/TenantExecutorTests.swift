@@ -1,0 +1,23 @@
+import Dispatch
+import OrchestraCore
+import Testing
+
+@Suite(.timeLimit(.minutes(5))) struct TenantExecutorTests {
+    /// Blocks the current thread until the semaphore is signalled.
+    private static func block(until semaphore: DispatchSemaphore) { semaphore.wait() }
+
+    @Test func aTenantThatOccupiesItsThreadsDelaysNoOtherTenant() async throws {
+        let busy = try #require(Tenant("busy"))
+        let other = try #require(Tenant("other"))
+        let release = DispatchSemaphore(value: 0)
+        let jobCount = 1_000
+        await withDiscardingTaskGroup { group in
+            for _ in 0..<jobCount {
+                group.addTask(executorPreference: TenantExecutor(busy)) { Self.block(until: release) }
+            }
+            let answer = await other.compute { "ran" }
+            #expect(answer == "ran")
+            for _ in 0..<jobCount { release.signal() }
+        }
+    }
+}
