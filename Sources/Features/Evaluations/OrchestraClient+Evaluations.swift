@@ -89,6 +89,10 @@ extension Evaluation {
                 [model, judgeModel].allSatisfy { $0?.unicodeScalars.count ?? 0 <= Evaluation.maximumModelLength },
                 "A model's name can have at most \(Evaluation.maximumModelLength) characters."
             ),
+            (
+                [instructions, rubric].allSatisfy { $0?.utf8.count ?? 0 <= Evaluation.maximumPromptSize },
+                "The instructions and the rubric can each have at most \(Evaluation.maximumPromptSize) bytes."
+            ),
             ((1...100).contains(concurrency ?? 1), "The concurrency must be from 1 to 100."),
             (budget.map { $0.micros > 0 && $0.micros < 1 << 60 } ?? true, "The budget must be a positive amount."),
             (

@@ -105,6 +105,11 @@ class TestProvenance(ChannelCase):
         assert "contents" not in str(finished["result"])
         assert finished["steps"][0]["status"] == "completed", "The signal has arrived."
 
+    @pytest.mark.parametrize("field", ["instructions", "rubric"])
+    def test_the_text_that_an_evaluation_copies_for_each_case_is_bounded(self, field):
+        evaluation = {"agent": "scribe", "cases": [{"agent": "scribe", "input": "Hi."}], field: "a" * 200_000}
+        assert self.boss.send("POST", "/v1/evaluations", evaluation)[0] == 400
+
     def test_a_batch_filter_is_bounded(self):
         assert self.boss.send("POST", "/v1/batches", {"action": "cancel", "filter": {"workflow": "a" * 201}})[0] == 400
 
@@ -239,6 +244,9 @@ class TestProvenance(ChannelCase):
             self.boss.send("POST", "/v1/workflows/taken/signal-with-start", start | signal)[0],
             self.boss.send("POST", "/v1/workflows", start | {"id": "taken"})[0],
         ] == [409, 409, 409]
+        joining = {"agent": "scribe", "text": "Hello.", "shared": True}
+        assert self.user("bob").send("POST", "/v1/conversations/taken", joining)[0] == 404
+        assert "event: answer" in self.boss.call("POST", "/v1/conversations/taken", joining)
         say(self.boss, "shared", "scribe", "hello")
         assert "event: answer" in say(self.user("deputy", MANAGE), "shared", "scribe", "hello")
 
