@@ -63,7 +63,7 @@ struct HistoryNormalizer {
     }
 
     private mutating func append(_ message: ChatMessage) {
-        guard let last = result.last, last.role == message.role else {
+        guard result.last?.role == message.role else {
             let isFirst = result.allSatisfy { $0.role == .system }
             if message.role == .assistant, isFirst, profile.requiresAlternatingRoles || profile.api == .messages {
                 result.append(.user("(The conversation begins.)"))
@@ -72,14 +72,18 @@ struct HistoryNormalizer {
             }
             return result.append(message)
         }
+        // The parts grow in place, because copying them for each of many messages would take quadratic time.
+        let lastName = result[result.count - 1].name
+        var parts = result.removeLast().parts
         var merged = message
-        merged.parts = last.parts + message.parts
-        if last.name != message.name {
-            let named = [last, message].map { ($0.name.map { [ContentPart.text("\($0):")] } ?? []) + $0.parts }
+        if lastName != message.name {
+            if let lastName { parts.insert(.text("\(lastName):"), at: 0) }
+            if let name = message.name { parts.append(.text("\(name):")) }
             merged.name = nil
-            merged.parts = Array(named.joined())
         }
-        result[result.count - 1] = merged
+        parts += message.parts
+        merged.parts = parts
+        result.append(merged)
     }
 
     /// Appends one result for each open call, in the order of the calls.
