@@ -35,7 +35,8 @@ package enum CombiningMarks {
         var index = 0
         // A text can have 100 MB, and generic algorithms are much slower in the unoptimized development build.
         let end = bytes.count
-        let (lowestFirstByte, backslash) = (lowestFirstByte, backslash)
+        let lowestFirstByte = lowestFirstByte
+        let backslash = backslash
         while index < end {
             let byte = base[index]
             guard byte >= lowestFirstByte || readsEscapes && byte == backslash else {

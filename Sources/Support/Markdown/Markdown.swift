@@ -70,7 +70,10 @@ package enum Markdown {
     }
 
     private static func convert(_ node: OpaquePointer, _ children: [Node]) -> Node {
-        func text(_ pointer: UnsafePointer<CChar>?) -> String { pointer.map { String(cString: $0) } ?? "" }
+        func text(_ pointer: UnsafePointer<CChar>?) -> String {
+            // The parser decodes character references, which can be combining marks.
+            pointer.map { CombiningMarks.limited(in: String(cString: $0)) } ?? ""
+        }
         func element(_ tag: String, content: [Node]? = nil) -> Node {
             .other(Element(tag: tag, children: content ?? children))
         }

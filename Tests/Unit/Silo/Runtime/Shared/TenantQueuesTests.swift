@@ -8,7 +8,8 @@ import Testing
     @Test func aTenantWaitsOnlyForItself() async throws {
         let queues = TenantQueues(concurrency: 1)
         let busy = try #require(Tenant("busy"))
-        let (hasStarted, mayEnd) = (OneShot<Void>(), OneShot<Void>())
+        let hasStarted = OneShot<Void>()
+        let mayEnd = OneShot<Void>()
         let first = Task {
             await queues.run(for: busy) {
                 hasStarted.resolve(())
