@@ -7,7 +7,7 @@ public import OrchestraWorkflows
 /// The built-in workflow in which an agent responds to messages and calls tools.
 ///
 /// With an ``input``, the workflow completes with the agent's answer. Without one, it runs indefinitely and answers
-/// messages in order. Use `OrchestraClient.conversation(_:with:)` to send those messages. A conversation that never
+/// messages in order. Use `OrchestraClient.conversation(_:with:isShared:)` to send them. A conversation that never
 /// receives a message ends after one year.
 ///
 /// ```swift

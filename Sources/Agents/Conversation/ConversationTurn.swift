@@ -36,7 +36,7 @@ struct ConversationTurn {
     private let messageID: String
     private let baseContext: WorkflowContext
     /// The step that first tries to send an approved model request, until the model has responded to that request.
-    private var approvedRequest: String?
+    private var modelRequestAction: String?
     /// The caller's messages, as the middleware has changed them so far.
     private var inputs: [ChatMessage]
     private var inputReview = InputReview.unknown
@@ -48,7 +48,7 @@ struct ConversationTurn {
     /// Enforces the agent's limits. It is `nil` until a model has responded.
     private var loop: ToolLoop?
 
-    private var context: WorkflowContext { approvedRequest.map(baseContext.performing(action:)) ?? baseContext }
+    private var context: WorkflowContext { modelRequestAction.map(baseContext.performing(action:)) ?? baseContext }
 
     init(conversation: Conversation, message incoming: Conversation.IncomingMessage, context: WorkflowContext) {
         self.conversation = conversation
@@ -157,12 +157,12 @@ struct ConversationTurn {
                 throw OrchestraError(.agentFailed, reason, causeCode: ModelError.Code.limitReached.rawValue)
             case .runWorkflow(let call):
                 inputReview = .done
-                approvedRequest = nil
+                modelRequestAction = nil
                 return try await run(call)
             case .responded(let response):
                 inputReview = .done
                 approvals = []
-                approvedRequest = nil
+                modelRequestAction = nil
                 if let answer = try await handle(response, to: reply.call, round: round) { return answer }
             }
         }
@@ -307,8 +307,8 @@ struct ConversationTurn {
         guard count < MiddlewareReview.maximumApprovalRequests else {
             throw OrchestraError.rejection(MiddlewareReview.tooManyApprovalRequests)
         }
-        let action = approvedRequest ?? "model \(round + 1)"
-        approvedRequest = action
+        let action = modelRequestAction ?? "model \(round + 1)"
+        modelRequestAction = action
         let answer = try await context.requestApproval(
             approval, "Allow \(conversation.activeAgent) to send this to its model?", authorizes: action,
             step: "approval of model \(round)")

@@ -3,7 +3,7 @@ import OrchestraGrains
 
 /// Records whether anyone listens to the ``TokenStream`` of a conversation, so that workers publish only if needed.
 ///
-/// It is a grain of its own, because every change of the stream wakes all listeners, and each of them renews this.
+/// It is separate from the stream, because a renewal there would wake every listener.
 struct TokenSubscription: InMemoryGrain, BuiltInGrain, Codable {
     static let type: GrainType = "conversation-listeners"
     static let access = AccessPolicy<Self>([.command(Renew.self, requiring: .anyWorkflowAccess)])

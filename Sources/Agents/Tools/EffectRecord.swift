@@ -36,9 +36,9 @@ package struct EffectRecord: ErasableGrain, Codable {
     private var conversations: [String] = []
     /// Whether the arguments and the result were deleted together with their conversation or user.
     private var isErased = false
-    /// Whether a user's run has followed another user's on a person's word that the earlier one had no effect. Both
-    /// have the same idempotency key, so if the person was wrong, the result is that of the earlier user.
-    @OmittedIfFalse private var hasUncertainUser = false
+    /// Whether a person has reported that another user's call had no effect. Later calls reuse its idempotency key, so
+    /// if the report was wrong, the receiver returns that user's result.
+    @OmittedIfFalse private var resultMayBelongToAnotherUser = false
 
     package init() {}
 
@@ -84,8 +84,11 @@ package struct EffectRecord: ErasableGrain, Codable {
     }
 
     struct Settle: GrainCommand {
-        /// Whether the run's user may see its result.
-        typealias Reply = Bool
+        struct Reply: Codable, Sendable {
+            /// Whether the run's user must not see the result of the effect.
+            @OmittedIfFalse var isResultWithheld = false
+        }
+
         static let name = "Settle"
         var runner: String
         var end: Outcome
@@ -124,11 +127,15 @@ package struct EffectRecord: ErasableGrain, Codable {
             return NoReply()
         }
         Command(Settle.self) { effect, settle, turn in
-            guard effect.receipt == nil else { return !effect.hasUncertainUser }
+            guard effect.receipt == nil else {
+                return Settle.Reply(isResultWithheld: effect.resultMayBelongToAnotherUser)
+            }
             switch settle.end {
-            case .applied where effect.hasUncertainUser:
+            case .applied where effect.resultMayBelongToAnotherUser:
                 effect.receipt = ""
                 effect.arguments = ""
+                effect.user = nil
+                effect.conversations = []
                 effect.isErased = true
             case .applied where effect.isErased: effect.receipt = ""
             case .applied(let receipt):
@@ -141,7 +148,7 @@ package struct EffectRecord: ErasableGrain, Codable {
                 try turn.countReferences(toBlobsIn: effect.arguments + receipt, by: 1)
                 for var notification in settle.notifications {
                     // A run that reconciles the effect may belong to another user, who must not learn the result.
-                    notification.audience = notification.audience.onBehalf(of: effect.user)
+                    notification.audience = notification.audience.replacingPublisher(with: effect.user)
                     try turn.publish(notification)
                 }
             // Any run may report that the effect was applied. Only the current runner may report another outcome.
@@ -155,7 +162,7 @@ package struct EffectRecord: ErasableGrain, Codable {
             // The runner knows only its own outcome. An earlier run may have applied the effect.
             case .notApplied, .unknown: effect.isHeld = false
             }
-            return !effect.hasUncertainUser
+            return Settle.Reply(isResultWithheld: effect.resultMayBelongToAnotherUser)
         }
     }
 
@@ -199,7 +206,7 @@ package struct EffectRecord: ErasableGrain, Codable {
             let isOld = firstAttemptTime.map { now >= $0 + EffectRecord.idempotencyWindow } ?? true
             return .unclear(run: lastStartedRun, isOld: isOld, arguments: isVisible && !isErased ? arguments : nil)
         }
-        if hadNoEffect, !isVisible { hasUncertainUser = true }
+        if hadNoEffect, !isVisible { resultMayBelongToAnotherUser = true }
         if hadNoEffect || firstAttemptTime == nil {
             firstAttemptTime = now
             firstAttemptRun = reservation.runner

@@ -263,7 +263,7 @@ struct EffectRun {
             receipt = try MessageCoding.text(result)
         }
         do {
-            guard try await settle(.applied(receipt: receipt), by: ownCall) else {
+            if try await settle(.applied(receipt: receipt), by: ownCall).isResultWithheld {
                 return .succeeded("The action is done. Its result is withheld, because it may be another user's.")
             }
         } catch let error as OrchestraError where error.isDefiniteRejection {
@@ -273,9 +273,10 @@ struct EffectRun {
         return result
     }
 
-    /// Records an outcome, and returns whether this run's user may see the result.
     @discardableResult
-    private func settle(_ outcome: EffectRecord.Outcome, by ownCall: EffectRecord.Call? = nil) async throws -> Bool {
+    private func settle(_ outcome: EffectRecord.Outcome, by ownCall: EffectRecord.Call? = nil) async throws
+        -> EffectRecord.Settle.Reply
+    {
         let settle = EffectRecord.Settle(
             runner: runner, end: outcome, notifications: context.notifications.take(), appliedBy: ownCall)
         // Settle the budget first, because the next run of this effect has the same reservation id.

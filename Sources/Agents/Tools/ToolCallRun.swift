@@ -110,7 +110,7 @@ struct ToolCallRun {
         do {
             let review = try await MiddlewareReview(
                 ReviewTask(stage: .toolResult, subject: MiddlewareSubject(result.content, call: call)),
-                name: name ?? "the result of \(firstStep)", of: conversation, context)
+                name: name ?? "the result of \(firstStep)", authorizes: firstStep, of: conversation, context)
             decisions += review.decisions
             guard case .reject(let text) = review.verdict else {
                 result.content = review.subject.content

@@ -39,8 +39,8 @@ package struct Grant: Codable, Sendable, Hashable {
 
     func isIssued(byAnyOf owners: [String]) -> Bool { issuer.map { owners.contains($0.ownerID) } ?? false }
 
-    /// Returns whether this grant has a user, and another grant does not have the same one.
-    func hasOtherUser(than other: Grant) -> Bool { issuer != nil && issuer?.ownerID != other.issuer?.ownerID }
+    /// Returns whether another user has issued the other grant. It is `false` if this grant has no issuer.
+    func hasDifferentIssuer(from other: Grant) -> Bool { issuer != nil && issuer?.ownerID != other.issuer?.ownerID }
 
     /// Returns whether the user was revoked or deleted after issuing the grant.
     func isIssuerRevoked(_ cluster: OrchestraClient) async throws(OrchestraError) -> Bool {

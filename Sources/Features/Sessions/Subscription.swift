@@ -24,7 +24,7 @@ package struct Subscription: Codable, Sendable {
     ///
     /// - Throws: ``OrchestraError`` with `forbidden` if the subscription is another user's webhook.
     func checkRenewal(with new: Grant) throws(OrchestraError) {
-        guard webhook != nil, grant.hasOtherUser(than: new) else { return }
+        guard webhook != nil, grant.hasDifferentIssuer(from: new) else { return }
         throw OrchestraError(
             .forbidden, "Only the user who made a webhook can renew it.",
             nextStep: "Delete the subscription, and make a new one with a URL that you trust.")

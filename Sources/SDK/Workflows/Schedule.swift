@@ -16,7 +16,8 @@ import OrchestraRecords
 /// ``Overlap`` and ``CatchUp`` decide what happens if a workflow outlasts the interval, or if the cluster was down.
 ///
 /// The workflows run as the caller who created the schedule. If that caller's API key is revoked or expires, the
-/// schedule is suspended instead of starting the next workflow. Resuming it makes it run as the caller who resumes it.
+/// schedule is suspended instead of starting the next workflow. The caller who resumes it becomes its owner, and it
+/// then runs as that caller.
 public struct Schedule: Workflow, InternalProperties {
     /// The policy for a start time at which the schedule's previous workflow is still running.
     public enum Overlap: String, Codable, Sendable, Hashable, CaseIterable {
@@ -233,7 +234,7 @@ public struct Schedule: Workflow, InternalProperties {
     private func pause(_ context: WorkflowContext, step: String) async throws {
         let reason =
             "The schedule is paused because its API key was revoked or has expired. "
-            + "Resume it to run it under your own identity."
+            + "Resume it to become its owner and run it under your own identity."
         context.setCustomStatus("paused")
         var request = StepRequest(step, kind: .pause, input: reason)
         request.until = Timestamp.rfc3339Range.upperBound.millisecondsSinceEpoch

@@ -19,8 +19,8 @@ extension OrchestraClient {
     ///   - timeout: The timeout for the commit. The default is 10 seconds.
     /// - Returns: A handle to the workflow.
     /// - Throws: `OrchestraError` with `notFound` if the cluster does not have the workflow, or with `conflict` if the
-    ///   id belongs to another workflow, input or time, or to a cancelled schedule. After `outcomeUnknown`, retry with
-    ///   the same id.
+    ///   id belongs to another workflow, input, time or user, or to a cancelled schedule. After `outcomeUnknown`, retry
+    ///   with the same id.
     @discardableResult
     public func start<W: Workflow>(
         _ workflow: W, id: String? = nil, at instant: Timestamp? = nil, timeout: Duration = .seconds(10)

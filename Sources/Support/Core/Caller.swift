@@ -77,7 +77,7 @@ public struct Caller: Sendable, Hashable {
         package var isDirect = false
         /// The ``Caller/requesterID`` of each other user who asked for this work. None of them may approve it.
         package var otherRequesters: Set<String> = []
-        /// Whether another user has written into this work, with a signal or with the note of an approval.
+        /// Whether this work has another user's text, such as a signal, the note of an approval or earlier messages.
         package var hasForeignInput = false
 
         package init() {}

@@ -88,7 +88,7 @@ package struct Capacity: Sendable {
 
 extension GrainID {
     /// The holder of the calls to this grain and of its memory. This is its tenant, or `nil` if it has none.
-    package var holder: Capacity.Holder? {
+    package var capacityHolder: Capacity.Holder? {
         let tenant = Tenant(owning: key)
         return tenant == .none ? nil : Capacity.Holder(tenant.name)
     }

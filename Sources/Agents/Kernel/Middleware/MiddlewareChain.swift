@@ -38,10 +38,13 @@ package struct MiddlewareSubject: Codable, Sendable {
         let messages = request.messages.dropFirst(request.messages.first?.role == .system ? 1 : 0)
         func describe(_ message: ChatMessage) -> String {
             let calls = message.toolCalls.map { ContentPart.text("\($0.name) \($0.arguments)") }
-            return MiddlewareSubject.describe(message.parts + calls)
+            let name = message.name.map { [ContentPart.text("(\($0))")] } ?? []
+            return MiddlewareSubject.describe(name + message.parts + calls)
         }
-        if messages.count == 1, let only = messages.first { return describe(only) }
-        return messages.map { "\($0.role.rawValue): \(describe($0))" }.joined(separator: "\n\n")
+        // The latest message comes first, because notifications and the log keep only the beginning of this text.
+        let latest = messages.last.map(describe) ?? ""
+        let earlier = messages.dropLast().map { "\($0.role.rawValue): \(describe($0))" }
+        return earlier.isEmpty ? latest : ([latest, "Earlier messages:"] + earlier).joined(separator: "\n\n")
     }
 
     private static func describe(_ parts: [ContentPart]) -> String {

@@ -1,16 +1,21 @@
 import HTTPTypes
 import Hummingbird
 import NIOCore
+import OrchestraCore
 import OrchestraGrains
 
 extension Response {
     /// Keeps an account open until the client has read the body, which stays in memory for that long.
     ///
-    /// - Parameter channel: The client's connection. It is closed if the client stops reading.
-    mutating func keepUntilSent(_ account: BlobMemoryBudget.Account, on channel: any Channel) {
+    /// - Parameters:
+    ///   - channel: The client's connection. It is closed if the client stops reading.
+    ///   - tenant: The tenant on whose threads a streamed body is produced.
+    mutating func keepUntilSent(_ account: BlobMemoryBudget.Account, on channel: any Channel, in tenant: Tenant) {
         body = ResponseBody(contentLength: body.contentLength) { [body] writer in
             defer { withExtendedLifetime(account) {} }
-            try await body.write(ChunkedWriter(base: writer, channel: channel))
+            // Only this task uses the writer, although it moves to other threads.
+            nonisolated(unsafe) let chunkedWriter = ChunkedWriter(base: writer, channel: channel)
+            try await tenant.withOwnThreads { try await body.write(chunkedWriter) }
         }
     }
 }

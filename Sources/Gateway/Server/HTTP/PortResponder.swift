@@ -38,7 +38,8 @@ struct PortResponder: HTTPResponder {
         // This check precedes every comparison with a text of the request, even with its path.
         guard !PortResponder.hasLongRunOfMarks(request) else {
             let detail = "The URL or a header has more than 30 combining marks in a row."
-            return Problem.invalid(detail, "Remove them.").response(path: "/")
+            let refusal = Problem.invalid(detail, "Remove them.").response(path: "/")
+            return request.method == .head ? refusal.createHeadResponse() : refusal
         }
         do {
             try browsers.check(request)

@@ -186,10 +186,12 @@ package struct Routes {
             // If the gateway crashes before it responds, this line remains.
             context.audit?.write(status: "received")
             do {
-                var response = try await context.caller.homeTenant.compute { try await handler(request, context) }
+                var response = try await context.caller.homeTenant.withOwnThreads {
+                    try await handler(request, context)
+                }
                 // The body of a stream has no length, and can load its values later.
                 if let account = context.scope.blobAccount, !account.isEmpty || response.body.contentLength == nil {
-                    response.keepUntilSent(account, on: context.channel)
+                    response.keepUntilSent(account, on: context.channel, in: context.caller.homeTenant)
                 }
                 context.audit?.write(status: "\(response.status.code)")
                 return response

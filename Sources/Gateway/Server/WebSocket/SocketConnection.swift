@@ -37,11 +37,12 @@ final class SocketConnection: Sendable {
 
     /// Serves the connection until it closes.
     func run() async {
+        let tenant = context.caller.homeTenant
         await withDiscardingTaskGroup { group in
             group.addTask { await self.closeWhenNecessary() }
             while let message = try? await socket.receive(), await checkCredential() {
-                let stream = await context.caller.homeTenant.compute { await handle(message) }
-                if let stream { group.addTask { await stream() } }
+                let stream = await tenant.withOwnThreads { await handle(message) }
+                if let stream { group.addTask { await tenant.withOwnThreads { await stream() } } }
             }
             group.cancelAll()
         }

@@ -131,8 +131,8 @@ public struct NotificationAudience: Codable, Sendable, Hashable {
         NotificationAudience(owner: owner, includesReaders: true, approvers: approvers)
     }
 
-    /// Returns this audience for a notification about another user's work than the publisher's.
-    package func onBehalf(of owner: String?) -> NotificationAudience {
+    /// Returns this audience with another owner in the place of the publisher, if it includes the publisher.
+    package func replacingPublisher(with owner: String?) -> NotificationAudience {
         guard isOwnedByPublisher else { return self }
         var audience = self
         audience.isOwnedByPublisher = false

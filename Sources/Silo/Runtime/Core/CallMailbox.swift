@@ -17,7 +17,7 @@ package struct CallMailbox: Sendable {
     ///
     /// - Throws: ``OrchestraError`` with `overloaded` if the mailbox, or the tenant's share of it, is full.
     package mutating func add(_ call: PendingCall) throws(OrchestraError) {
-        guard capacity.acquire(bytes: call.size, for: call.request.grain.holder) else {
+        guard capacity.acquire(bytes: call.size, for: call.request.grain.capacityHolder) else {
             throw OrchestraError(
                 .overloaded,
                 "The partition of \(call.request.grain) already has \(calls.count) queued commands "
@@ -54,6 +54,6 @@ package struct CallMailbox: Sendable {
     }
 
     private mutating func release(_ call: PendingCall) {
-        capacity.release(bytes: call.size, for: call.request.grain.holder)
+        capacity.release(bytes: call.size, for: call.request.grain.capacityHolder)
     }
 }

@@ -83,7 +83,7 @@ package struct InMemoryActivations: Sendable {
     /// - Returns: The turn, or `nil` if the grain is busy or a new grain would exceed the limit.
     package mutating func begin(here grain: GrainID, at now: ContinuousClock.Instant) -> Start? {
         guard let place = activations.index(forKey: grain) else {
-            guard grainCapacity.acquire(for: grain.holder) else { return nil }
+            guard grainCapacity.acquire(for: grain.capacityHolder) else { return nil }
             let start = begin(grain, call: nil, value: nil)
             activations[grain] = Activation(running: Running(turn: start.turn), lastUsed: now)
             return start
@@ -100,7 +100,7 @@ package struct InMemoryActivations: Sendable {
     /// - Throws: ``OrchestraError`` with `overloaded` if there are too many grains or calls.
     package mutating func add(_ call: PendingCall, at now: ContinuousClock.Instant) throws(OrchestraError) -> Start? {
         let grain = call.request.grain
-        guard callCapacity.acquire(bytes: call.size, for: grain.holder) else {
+        guard callCapacity.acquire(bytes: call.size, for: grain.capacityHolder) else {
             throw OrchestraError(
                 .overloaded,
                 "The in-memory grains in the partition of \(grain) already have \(callCount) pending commands "
@@ -108,7 +108,7 @@ package struct InMemoryActivations: Sendable {
                 nextStep: "Try again later.")
         }
         let place = activations.index(forKey: grain)
-        guard place != nil || grainCapacity.acquire(for: grain.holder) else {
+        guard place != nil || grainCapacity.acquire(for: grain.capacityHolder) else {
             release(call)
             throw OrchestraError(
                 .overloaded,
@@ -236,12 +236,12 @@ package struct InMemoryActivations: Sendable {
     }
 
     private mutating func release(_ call: PendingCall) {
-        callCapacity.release(bytes: call.size, for: call.request.grain.holder)
+        callCapacity.release(bytes: call.size, for: call.request.grain.capacityHolder)
     }
 
     private mutating func remove(_ grain: GrainID) {
         activations[grain] = nil
-        grainCapacity.release(for: grain.holder)
+        grainCapacity.release(for: grain.capacityHolder)
     }
 
     /// Starts a grain's next turn unless one is running. Removes the grain if it has no state and no queued calls.

@@ -32,7 +32,7 @@ package struct QueryWaiters: Sendable {
     ///
     /// - Throws: ``OrchestraError`` with `overloaded` if the limit, or the tenant's share of it, has been reached.
     package mutating func add(_ wait: QueryWait, until condition: Condition) throws(OrchestraError) {
-        guard capacity.acquire(for: wait.grain.holder) else {
+        guard capacity.acquire(for: wait.grain.capacityHolder) else {
             throw OrchestraError(
                 .overloaded, "The partition of \(wait.grain) already has \(count) waiting queries.",
                 nextStep: "Try again later.")
@@ -89,7 +89,7 @@ package struct QueryWaiters: Sendable {
         guard now >= nextScan ?? now else { return [] }
         let isOver = { (wait: QueryWait) in wait.deadline <= now || wait.isOver }
         var expired: [QueryWait] = []
-        // A query can be cancelled at any moment, so one look must decide whether it is kept or released.
+        // Evaluate `isOver` once for each query, because a concurrent cancellation can change its result.
         func removingExpired(_ waits: [QueryWait]) -> [QueryWait] {
             var kept: [QueryWait] = []
             for wait in waits {
@@ -108,13 +108,13 @@ package struct QueryWaiters: Sendable {
         release(expired)
         let rest = [Array(forCommit.values.joined()), forPositions.map(\.wait), forServing].joined()
         let due = rest.reduce(now + QueryWaiters.scanInterval) { min($0, $1.deadline) }
-        let pauseEnd = now + .betweenSweeps(of: count)
+        let pauseEnd = now + .minimumSweepInterval(itemCount: count)
         earliestScan = pauseEnd
         nextScan = rest.isEmpty ? nil : max(due, pauseEnd)
         return expired
     }
 
     private mutating func release(_ waits: [QueryWait]) {
-        for wait in waits { capacity.release(for: wait.grain.holder) }
+        for wait in waits { capacity.release(for: wait.grain.capacityHolder) }
     }
 }

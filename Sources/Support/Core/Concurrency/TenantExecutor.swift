@@ -37,6 +37,11 @@ package final class TenantExecutor: TaskExecutor {
         self.tenant = tenant
     }
 
+    /// Returns the executor for an unstructured task, which inherits none. It is `nil` for work without a tenant.
+    package static func ifNeeded(for tenant: Tenant) -> TenantExecutor? {
+        tenant == .none ? nil : TenantExecutor(tenant)
+    }
+
     package func enqueue(_ job: consuming ExecutorJob) {
         let job = UnownedJob(job)
         execute { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
@@ -70,7 +75,7 @@ package final class TenantExecutor: TaskExecutor {
 
 extension Tenant {
     /// Runs work that a user of this tenant has asked for, including its child tasks, on a ``TenantExecutor``.
-    package func compute<Value, Failure>(
+    package func withOwnThreads<Value, Failure>(
         _ work: nonisolated(nonsending) () async throws(Failure) -> Value
     ) async throws(Failure) -> Value {
         guard self != .none else { return try await work() }

@@ -229,7 +229,7 @@ final class CallHub: ConnectionUser, @unchecked Sendable {
         }
         // Remove the IDs of calls that expired in the queue. Without a connection, nothing else removes them.
         for link in links.values { link.pruneWaiting { calls[$0] == nil } }
-        earliestSweep = now + TimeAmount(.betweenSweeps(of: calls.count))
+        earliestSweep = now + TimeAmount(.minimumSweepInterval(itemCount: calls.count))
         resumeFinished()
         watchDeadlines()
     }

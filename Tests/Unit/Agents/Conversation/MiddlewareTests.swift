@@ -129,7 +129,18 @@ import Testing
         var conversation = Conversation(with: "desk", input: "Hi.")
         conversation.history = [.user("A secret."), .assistant("Noted.")]
         try await cluster.client.start(conversation)
-        #expect(try await cluster.pendingRequest().details == "user: A secret.\n\nassistant: Noted.\n\nuser: Hi.")
+        let details = try await cluster.pendingRequest().details
+        #expect(details == "Hi.\n\nEarlier messages:\n\nuser: A secret.\n\nassistant: Noted.")
+    }
+
+    @Test func resetAfterACallKeepsTheApprovalOfItsResult() async throws {
+        let (cluster, _) = try await start(
+            Self.middleware(at: .toolResult) { _ in .requireApproval(approvers: "lead", timeout: .hours(1)) })
+        let run = try await cluster.client.start(Conversation(with: "desk", input: #"{"cents":7}"#))
+        try await cluster.client.submitApproval(cluster.pendingRequest(), Approval(isApproved: true))
+        _ = try await run.result()
+        try await run.reset(to: "model 2")
+        #expect(try await run.result() == "Got paid 7")
     }
 
     @Test func resetToAModelRequestRequiresAllItsApprovals() async throws {

@@ -127,7 +127,8 @@ import Testing
         _ = try await record.send(EffectRecord.Settle(runner: "a", end: .unknown))
         let retry = EffectRecord.Reserve(runner: "b", arguments: "{}", runWithoutEffect: "a", user: "bob")
         #expect(try await record.send(retry) == .begin)
-        #expect(try await !record.send(EffectRecord.Settle(runner: "b", end: .applied(receipt: "Ada's receipt"))))
+        let settle = EffectRecord.Settle(runner: "b", end: .applied(receipt: "Ada's receipt"))
+        #expect(try await record.send(settle).isResultWithheld)
         #expect(try await record.send(retry) == .erased)
     }
 

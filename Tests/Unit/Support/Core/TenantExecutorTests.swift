@@ -15,7 +15,7 @@ import Testing
             for _ in 0..<jobCount {
                 group.addTask(executorPreference: TenantExecutor(busy)) { Self.block(until: release) }
             }
-            let answer = await other.compute { "ran" }
+            let answer = await other.withOwnThreads { "ran" }
             #expect(answer == "ran")
             for _ in 0..<jobCount { release.signal() }
         }
