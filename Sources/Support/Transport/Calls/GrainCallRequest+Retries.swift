@@ -2,16 +2,9 @@ package import OrchestraCore
 import Synchronization
 
 extension GrainCallRequest {
-    private static let minimumQueryAttemptTimeout = Duration.seconds(5)
-    /// The number of queries that this process has in progress.
-    private static let queryCount = Atomic(0)
     /// The timeout for one attempt at a query. It keeps a long poll from hanging after a lost response or a change of
     /// owner.
-    ///
-    /// It grows with the number of queries, so that idle long polls together cause at most 200 attempts per second.
-    private static var queryAttemptTimeout: Duration {
-        max(minimumQueryAttemptTimeout, .milliseconds(5) * queryCount.load(ordering: .relaxed))
-    }
+    private static let queryAttemptTimeout = Duration.seconds(5)
     /// The maximum number of attempts at a command that can end in `outcomeUnknown`. The limit exists because the
     /// command itself may be crashing the silos.
     private static let maximumUnknownOutcomes = 3
@@ -31,9 +24,9 @@ extension GrainCallRequest {
         var request = self
         request.hops = 1
         let isQuery = kind != .command
-        let isLongPoll = isQuery && timeLeft > GrainCallRequest.minimumQueryAttemptTimeout * 2
-        if isQuery { GrainCallRequest.queryCount.add(1, ordering: .relaxed) }
-        defer { if isQuery { GrainCallRequest.queryCount.subtract(1, ordering: .relaxed) } }
+        // Only a query with time for several attempts can be a long poll.
+        let poll = isQuery && timeLeft > GrainCallRequest.queryAttemptTimeout * 2 ? LongPoll(to: grain) : nil
+        defer { poll?.end() }
         var unknown: OrchestraError?
         var unknownCount = 0
         var hasFailed = false
@@ -44,12 +37,15 @@ extension GrainCallRequest {
                 ifCancelled: unknown ?? OrchestraError(.unavailable, "The call to \(grain) was cancelled.")
             ) { () async throws(OrchestraError) -> GrainCallReply in
                 var next = request
-                if isQuery { next.timeLeft = min(next.timeLeft, GrainCallRequest.queryAttemptTimeout) }
+                let attemptTimeout = max(GrainCallRequest.queryAttemptTimeout, poll?.minimumInterval ?? .zero)
+                if isQuery { next.timeLeft = min(next.timeLeft, attemptTimeout) }
                 return try await attempt(next, hasFailed)
             } delay: { error, backoff in
-                if isLongPoll, error.code == .overloaded {
-                    // The caller would poll again at once, so the call waits here for as long as it would at the silo.
-                    let delay = min(GrainCallRequest.queryAttemptTimeout, deadline - .now - .seconds(1))
+                if error.code == .overloaded, let interval = poll?.minimumInterval,
+                    interval > GrainCallRequest.queryAttemptTimeout
+                {
+                    // Thousands of callers would poll again at once, so the call waits here instead of at the silo.
+                    let delay = min(interval, deadline - .now - .seconds(1))
                     request.timeLeft = deadline - .now - delay
                     return delay > .zero ? delay : nil
                 }
@@ -70,6 +66,29 @@ extension GrainCallRequest {
         } catch {
             // A timeout does not resolve the unknown outcome of an earlier attempt.
             throw hasTimedOut || error.code == .deadlineExceeded ? unknown ?? error : error
+        }
+    }
+}
+
+/// A long poll in progress. This process counts them for each tenant, to limit the rate of their attempts.
+private struct LongPoll {
+    private static let counts = Mutex<[Tenant: Int]>([:])
+
+    private let tenant: Tenant
+
+    init(to grain: GrainID) {
+        let tenant = Tenant(owning: grain.key)
+        self.tenant = tenant
+        LongPoll.counts.withLock { $0[tenant, default: 0] += 1 }
+    }
+
+    /// The time between two attempts with which all polls of the tenant together make 200 attempts per second.
+    var minimumInterval: Duration { .milliseconds(5) * LongPoll.counts.withLock { $0[tenant, default: 0] } }
+
+    func end() {
+        LongPoll.counts.withLock { counts in
+            let rest = counts[tenant, default: 1] - 1
+            counts[tenant] = rest > 0 ? rest : nil
         }
     }
 }
