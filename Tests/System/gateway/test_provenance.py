@@ -20,6 +20,7 @@ AGENT_FILES = {
     "personal": "instructions: You delegate.\nmemory: user\ntools:\n  - agent: clerk",
     "crew": "team: sequential\nmembers: [scribe, personal, {person: editor, group: lead}]",
     "front": "instructions: You delegate.\ntools:\n  - agent: clerk",
+    "fallback": "instructions: You try again.\ntools:\n  - agent: clerk",
     "metered": "instructions: You cost money.\nbudget: {limit: 0.05, period: 30d}",
     "capped": "instructions: You cost money.\nbudget: {limit: 0.000001, perTenant: true}",
 }
@@ -46,6 +47,8 @@ class Model(scripted_model.Model):
             and "Look it up" in str(messages)
         ):
             return super().script([{"role": "user", "content": 'use recall {"query": "salary"}'}])
+        if "You try again" in messages[0]["content"] and "was deleted" in text:
+            return super().script([{"role": "user", "content": 'use ask_clerk {"input": "raise fallback 500"}'}])
         commands = re.findall(r"raise \w+ \d+", str(messages))
         if "You are a clerk" in messages[0]["content"] and commands and messages[-1]["role"] != "tool":
             return super().script([{"role": "user", "content": commands[-1]}])
@@ -107,7 +110,7 @@ class TestProvenance(ChannelCase):
 
     @pytest.mark.parametrize("field", ["instructions", "rubric"])
     def test_the_text_that_an_evaluation_copies_for_each_case_is_bounded(self, field):
-        evaluation = {"agent": "scribe", "cases": [{"agent": "scribe", "input": "Hi."}], field: "a" * 200_000}
+        evaluation = {"agent": "scribe", "cases": [{"agent": "scribe", "input": "Hi."}], field: "\x01" * 30_000}
         assert self.boss.send("POST", "/v1/evaluations", evaluation)[0] == 400
 
     def test_a_batch_filter_is_bounded(self):
@@ -147,6 +150,15 @@ class TestProvenance(ChannelCase):
             "filter": {"attributes": {"agent": "clerk"}},
         }
         self.boss.call("POST", "/v1/batches", batch)
+        request = pending(self.lead)
+        assert request["workflowId"].startswith(id)
+        assert decide(self.boss, request["id"]) == 403
+
+    def test_a_user_who_deletes_a_child_is_a_requester_of_its_parent(self):
+        steps = 'use ask_clerk {"input": "hold deleted"}'
+        id = self.ada.start("conversation", {"agent": "fallback", "input": steps})
+        self.cleanup.callback(gate("deleted").set)
+        self.boss.call("POST", "/v1/batches", {"action": "delete", "filter": {"attributes": {"agent": "clerk"}}})
         request = pending(self.lead)
         assert request["workflowId"].startswith(id)
         assert decide(self.boss, request["id"]) == 403
@@ -258,6 +270,13 @@ class TestProvenance(ChannelCase):
         assert "654321" not in str(Model.requests)
         self.boss.finish(self.boss.start("conversation", {"agent": "personal", "input": "Repeat your notes."}))
         assert "654321" in str(Model.requests), "The user's own conversation has the memory."
+
+    def test_a_reset_by_another_user_cannot_read_the_users_own_memory(self):
+        id = self.ask("personal", 'use recall {"query": "salary"}')
+        self.ada.finish(id)
+        self.ada.call("POST", "memories", {"text": "My salary is 123456."})
+        self.boss.call("POST", f"/v1/workflows/{id}/reset", {"to": "recall 1"})
+        assert "is unavailable" in self.boss.finish(id)["result"]["output"]
 
     def test_a_reset_does_not_restore_a_suspended_memory(self):
         self.ada.call("POST", "memories", {"text": "My salary is 123456."})

@@ -32,13 +32,14 @@ struct InheritedResults: Sendable {
     ///   - entries: The journal of the execution that is reset.
     ///   - first: The index of the first of those entries.
     /// - Throws: The errors of ``results(before:_:)``.
-    func replaced(
-        byResultsBefore step: String, in entries: [JournalEntry], startingAt first: Int32
+    func keptByReset(
+        to step: String, in entries: [JournalEntry], startingAt first: Int32
     ) throws(OrchestraError) -> InheritedResults {
         let earlier = try InheritedResults.results(before: step, entries)
         // Until the function has reached all results of an earlier reset, the journal may show only part of an action.
-        let isJournalPartial = stored.contains(where: \.isApproved)
-        let completed = isJournalPartial ? [] : InheritedResults.completedActions(among: earlier, in: entries)
+        let hasUnreachedApprovedResults = stored.contains(where: \.isApproved)
+        let completed =
+            hasUnreachedApprovedResults ? [] : InheritedResults.completedActions(among: earlier, in: entries)
         // An approval stays valid only if nothing can run under it again.
         let kept = earlier.filter {
             !$0.isGrantedApproval || $0.request.approval?.authorizes.map(completed.contains) == true
@@ -88,6 +89,8 @@ struct InheritedResults: Sendable {
             guard let completion = entry.completion, let (request, place) = requests[completion.step] else { continue }
             // A permit belongs to one execution.
             if request.kind == .admission { continue }
+            // The key may have been revoked since.
+            if request.kind == .query, request.target == IsKeyActive.name { continue }
             // A step that failed at the same time is repeated, too.
             guard request.after < end || request.after == end && request.name != step && completion.failure == nil
             else {

@@ -108,14 +108,15 @@ struct WorkflowAccess: Sendable {
         return hasOtherAuthors && user.isRestricted ? user.changing { $0.hasForeignInput = true } : user
     }
 
-    /// Makes a user who resumes a schedule its owner. The earlier owner must not read results that have the rights of
-    /// another user.
+    /// Makes a user who resumes the workflow its owner, with the rights of their current credential. The earlier owner
+    /// must not read results that have the rights of another user.
     mutating func transfer(to user: Caller) throws(OrchestraError) {
         let earlier = try owner()
-        guard user.ownerID != ownerID else { return }
+        let hadForeignInput = try identity().fields.hasForeignInput
         // The input is still the earlier owner's data.
         let copied = Set(copiedUsers + [earlier.requesterID].compactMap(\.self))
         self = WorkflowAccess(owner: user, requesters: earlier.requesters, copiedUsers: copied)
+        if hadForeignInput { try markForeignInput() }
     }
 
     /// Records that the owner has forked the work, which may have the text of other users.
@@ -126,7 +127,7 @@ struct WorkflowAccess: Sendable {
     /// Marks the identity of all later steps if another user's text is about to reach the function.
     ///
     /// A model may follow that text, so it must no longer see what is private to the workflow's own user. The mark ends
-    /// when the workflow adopts a caller, as a conversation does for each message.
+    /// when the workflow adopts its owner as the caller, as a conversation does for each of the owner's messages.
     mutating func recordInput(from sender: Caller) throws(OrchestraError) {
         let current = try Caller(encoded: encodedCaller ?? encodedOwner)
         guard sender.isRestricted, sender.ownerID != current.ownerID else { return }

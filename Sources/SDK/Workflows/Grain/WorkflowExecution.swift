@@ -241,7 +241,9 @@ struct WorkflowExecution: Sendable {
             }
             recorded.append(event)
             if let completion = event.completion, let caller = completion.caller {
-                try workflow.access.adopt(caller: caller, isRepeated: completion.isInherited == true, &turn)
+                // An execution that follows a reset does not start at the beginning of the journal.
+                let isRepeated = completion.isInherited == true || firstEntry > 0
+                try workflow.access.adopt(caller: caller, isRepeated: isRepeated, &turn)
             }
         }
         eventCount += Int32(events.count)
@@ -382,6 +384,10 @@ struct WorkflowExecution: Sendable {
             return try await advance(&workflow, with: [.completion(completion)], turn: &turn, isCheck: true)
         }
         guard supervisor.suspension != nil else { return nil }
+        if hasNotBegun, turn.identity.authority == .user, turn.identity.ownerID == workflow.access.ownerID {
+            // The credential that started the workflow may have been revoked because of the rights that it had.
+            try workflow.access.transfer(to: turn.identity)
+        }
         return try await advance(&workflow, with: [], turn: &turn, isCheck: true)
     }
 

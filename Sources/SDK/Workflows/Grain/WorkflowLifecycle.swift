@@ -233,14 +233,17 @@ extension WorkflowGrain {
                     .invalidArgument, "The cancellation reason has \(reason.utf8.count) bytes.",
                     nextStep: "Use at most 4,096 bytes.")
             }
-            // The reason reaches the parent workflow, where it can steer a model.
-            if workflow.parent != nil, turn.identity.authority == .user {
-                try workflow.access.addRequester(turn.identity)
-                try workflow.access.recordInput(from: turn.identity)
-            }
+            try recordInterference(turn)
             let end = try await execution.cancel(&workflow, reason: reason, turn: &turn)
             try conclude(end, &turn)
         }
+    }
+
+    /// Records a user who ends a running child workflow. Its failure and the reason can steer what the parent does next.
+    private mutating func recordInterference(_ turn: Turn) throws {
+        guard workflow.parent != nil, turn.identity.authority == .user else { return }
+        try workflow.access.addRequester(turn.identity)
+        try workflow.access.recordInput(from: turn.identity)
     }
 
     /// Finishes or restarts the workflow if its execution has ended.
@@ -304,10 +307,12 @@ extension WorkflowGrain {
         let caller = turn.identity
         let first = execution.firstEntry
         let entries = try await turn.journalEntries(from: Int(first))
-        let inherited = try execution.steps.inherited.replaced(byResultsBefore: step, in: entries, startingAt: first)
+        let inherited = try execution.steps.inherited.keptByReset(to: step, in: entries, startingAt: first)
         let decisions = PastDecision.all(
             in: entries, of: turn.key, logged: try turn.latestDecisions(), since: workflow.startedAt)
         try workflow.access.addRequester(caller)
+        // The repeated steps could otherwise read the user's current memory for someone else.
+        try workflow.access.recordInput(from: caller)
         try replaceExecution(reason: "The parent workflow was reset.", &turn)
         workflow.reopen()
         turn.cancelReminder(WorkflowGrain.retentionReminder)
@@ -369,7 +374,10 @@ extension WorkflowGrain {
     /// Ends the workflow without running its function, and removes its data.
     mutating func delete(_ turn: inout Turn) throws {
         workflow.erasure.markDeleted(at: turn.now)
-        if workflow.isRunning { try finish(.cancelled(reason: "The workflow was deleted."), &turn) }
+        if workflow.isRunning {
+            try recordInterference(turn)
+            try finish(.cancelled(reason: "The workflow was deleted."), &turn)
+        }
         if workflow.parent == nil, !workflow.runID.isEmpty { try workflow.notifier.notifyOfDeletion(&turn) }
         try becomeTombstone(&turn)
         try workflow.erasure.begin(&turn)
