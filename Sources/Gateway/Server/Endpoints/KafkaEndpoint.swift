@@ -190,6 +190,12 @@ struct KafkaEndpoint: Sendable {
         if letter.topic == Topics.commands {
             guard try await isReply(copy) else { throw KafkaEndpoint.orderedRecordProblem(letter) }
         }
+        if letter.topic == Topics.workflowStartEvents, try await isStartOfUser(copy) {
+            throw Problem(
+                .conflict, code: "conflict",
+                detail: "A user's start cannot be replayed, because the user may have been revoked or deleted since.",
+                nextStep: "Ask the user to start the workflow again.")
+        }
         do throws(KafkaError) {
             let offset = try await producer.send(copy)
             return API.ReplayedRecord(topic: origin.topic, partition: Int(origin.partition), offset: Int(offset))
@@ -209,6 +215,18 @@ struct KafkaEndpoint: Sendable {
             guard !error.isRetriable else { throw error.orchestraError }
             return false
         }
+    }
+
+    /// Returns whether a record is a start event that has the identity of a user.
+    private func isStartOfUser(_ record: ProducerRecord) async throws(OrchestraError) -> Bool {
+        let event: WorkflowStartEvent
+        do {
+            event = try await codec.decode(WorkflowStartEvent.self, from: record.value ?? [])
+        } catch {
+            guard !error.isRetriable else { throw error.orchestraError }
+            return false
+        }
+        return try Caller(encoded: event.caller).isRestricted
     }
 
     private static func orderedRecordProblem(_ letter: DeadLetter) -> Problem {

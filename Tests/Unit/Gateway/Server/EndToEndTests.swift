@@ -76,6 +76,20 @@ import Testing
         }
     }
 
+    @Test func aUsersStartEventIsNotReplayed() async throws {
+        try await withCluster { cluster in
+            // The second start has a used id, so it becomes a dead letter.
+            for input in ["first", "second"] {
+                let start = WorkflowStartEvent(
+                    workflowId: "taken", workflow: "summarize", input: input, acceptedAt: .now, gateway: "g",
+                    caller: Caller(user: "eve").encoded)
+                try await cluster.send(cluster.codec.encode(start), to: Topics.workflowStartEvents, key: "taken")
+            }
+            let place = try #require(try await cluster.deadLetters("conflict", count: 1).first)
+            #expect(try await post(cluster.port, [], to: "/v1/dead-letters/\(place)/replay").status == 409)
+        }
+    }
+
     /// A command's reply is sent only once, so it must be replayable. A command is not replayable, because its order
     /// matters.
     @Test func reprocessesReplayedDeadLetters() async throws {
