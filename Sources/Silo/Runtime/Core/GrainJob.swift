@@ -394,7 +394,14 @@ package struct GrainJob: Sendable {
         }
         guard case .call(let call) = input.source else { return nil }
         switch memory[call.request.memoryKey] {
-        case nil: return nil
+        case nil:
+            guard let calls = constants.calls,
+                !calls.timeShares.admitsCommand(of: Tenant(owning: grain.key), at: calls.now)
+            else { return nil }
+            return .rejected(
+                OrchestraError(
+                    .unavailable, "The partition of \(grain) is busy with earlier commands of this tenant.",
+                    nextStep: "Try again."))
         case .answered(let reply): return .repeated(reply: reply)
         case .forgotten:
             return .rejected(
