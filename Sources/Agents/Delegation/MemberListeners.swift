@@ -34,7 +34,8 @@ final class MemberListeners {
         switch member.stage {
         case .started(let firstEntry) where !skipped.contains(member.workflowID):
             // The listener has its own task, because it continues after this call returns.
-            running[member.workflowID] = Task { [parent, emit] in
+            let threads = TenantExecutor.ifNeeded(for: Tenant(owning: member.workflowID))
+            running[member.workflowID] = Task(executorPreference: threads) { [parent, emit] in
                 // The member's message is in the team's transcript, so a failure here loses only its tokens.
                 let listener = try? await parent.listener(ofMember: member.workflowID) { event in
                     if let event = member.forwarding(event) { await emit(event) }

@@ -107,7 +107,7 @@ struct MemoryTools: Sendable {
         let revision = try await bank.query(MemoryBank.GetIndexStatus()).value.revision
         let dimensions = embedded?.count ?? 0
         let segment = try await task.kernel.retrievalServices.memories.segment(
-            "\(dimensions)/\(bank.id.key)", revision: revision
+            "\(bank.id.key)/\(dimensions)", revision: revision
         ) {
             let documents = try await bank.records(MemoryBank.Record.self, id: \.memory.id).map {
                 StoredDocument(

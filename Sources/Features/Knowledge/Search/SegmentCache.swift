@@ -1,3 +1,4 @@
+import OrchestraCore
 import Synchronization
 
 /// The search indexes that a worker has built, with the least recently used evicted first.
@@ -33,7 +34,8 @@ final class SegmentCache: Sendable {
                 return entry.loading
             }
             // Concurrent searches share this task, so cancelling one search must not cancel the load.
-            let entry = Entry(revision: revision, loading: Task { try await load() }, lastUse: state.uses)
+            let task = Task(executorPreference: TenantExecutor.ifNeeded(for: Tenant(owning: key))) { try await load() }
+            let entry = Entry(revision: revision, loading: task, lastUse: state.uses)
             state.size -= state.entries.updateValue(entry, forKey: key)?.size ?? 0
             return entry.loading
         }

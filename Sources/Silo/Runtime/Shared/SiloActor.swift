@@ -1,4 +1,5 @@
 import Dispatch
+import OrchestraCore
 
 /// A component of a silo.
 ///
@@ -24,11 +25,13 @@ extension SerialExecutor {
     /// The preferred executor of a silo's tasks. It is `nil` in a simulation, which has its own executor for all tasks.
     var forTasks: (any TaskExecutor)? { self as? any TaskExecutor }
 
-    /// Runs work on the global concurrent executor, so that this executor stays free.
+    /// Runs work on a tenant's threads or on the global concurrent executor, so that this executor stays free.
     @concurrent func offload<Value: Sendable, Failure>(
-        _ work: @Sendable () async throws(Failure) -> Value
+        for tenant: Tenant = .none, _ work: @Sendable () async throws(Failure) -> Value
     ) async throws(Failure) -> Value {
-        try await withTaskExecutorPreference(forTasks == nil ? nil : globalConcurrentExecutor) {
+        let threads: any TaskExecutor = tenant == .none ? globalConcurrentExecutor : TenantExecutor(tenant)
+        defer { withExtendedLifetime(threads) {} }
+        return try await withTaskExecutorPreference(forTasks == nil ? nil : threads) {
             () async throws(Failure) in try await work()
         }
     }
