@@ -29,7 +29,7 @@ public struct Evaluation: Workflow, DerivedWorkflow, AdministrativeWorkflow {
     static let maximumScorers = 10
     /// The maximum number of tool calls, and of earlier messages, in one case.
     static let maximumCaseLength = 2_048
-    /// The maximum size of the instructions and of the rubric, in bytes. The task of every case has a copy.
+    /// The maximum size of the instructions and of the rubric, in bytes of JSON. The task of every case has a copy.
     static let maximumPromptSize = 128 << 10
     /// The maximum number of characters in the name of a model.
     package static let maximumModelLength = 200
@@ -77,8 +77,11 @@ public struct Evaluation: Workflow, DerivedWorkflow, AdministrativeWorkflow {
     /// The input has only the ids of conversations. The function registers those that it reads.
     package var sources: [String] { [] }
 
-    /// An evaluation has a low priority, so that it does not delay real conversations.
-    public var scheduling: Scheduling { Scheduling(priority: .low) }
+    /// An evaluation has a low priority, so that it does not delay real conversations. A tenant runs at most eight at a
+    /// time, because each keeps the tasks of its running cases in a silo's memory.
+    public var scheduling: Scheduling {
+        Scheduling(priority: .low, flowControl: FlowControl(key: "all", concurrency: 8))
+    }
 
     /// Runs the evaluation.
     public func run(_ context: WorkflowContext) async throws -> EvaluationReport {

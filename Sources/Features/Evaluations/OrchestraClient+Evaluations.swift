@@ -90,8 +90,10 @@ extension Evaluation {
                 "A model's name can have at most \(Evaluation.maximumModelLength) characters."
             ),
             (
-                [instructions, rubric].allSatisfy { $0?.utf8.count ?? 0 <= Evaluation.maximumPromptSize },
-                "The instructions and the rubric can each have at most \(Evaluation.maximumPromptSize) bytes."
+                [instructions, rubric].allSatisfy {
+                    JSONValue.string($0 ?? "").jsonBytes.count <= Evaluation.maximumPromptSize
+                },
+                "The instructions and the rubric can each have at most \(Evaluation.maximumPromptSize) bytes as JSON."
             ),
             ((1...100).contains(concurrency ?? 1), "The concurrency must be from 1 to 100."),
             (budget.map { $0.micros > 0 && $0.micros < 1 << 60 } ?? true, "The budget must be a positive amount."),
