@@ -5,6 +5,7 @@ import datetime
 import json
 import re
 import threading
+import time
 
 import pytest
 import scripted_model
@@ -387,6 +388,32 @@ class TestProvenance(ChannelCase):
         assert colleague.finish(other)["status"] == "completed"
         eventually("it is suspended", lambda: self.boss.get(f"/v1/workflows/{id}")["status"] == "suspended", 10)
         assert self.boss.call("POST", f"/v1/workflows/{id}/resume")["status"] == "completed"
+
+    def test_a_signal_does_not_begin_a_delayed_start_whose_key_was_revoked(self):
+        leaver = self.key_user("leaver")
+        soon = datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=8)
+        times = [soon + datetime.timedelta(seconds=number / 2) for number in range(6)]
+        ids = [leaver.start("Tagged", {"attributes": {}}, startAt=start.isoformat()) for start in times]
+        leaver.revoke()
+        for id, start in zip(ids, times, strict=True):
+            # Some of these signals arrive between the start time and the reminder.
+            time.sleep(max(start.timestamp() - 0.05 - time.time(), 0))
+            while time.time() < start.timestamp() + 0.05:
+                self.boss.send("POST", f"/v1/workflows/{id}/signals/early", "")
+
+        def statuses():
+            return {self.boss.get(f"/v1/workflows/{id}")["status"] for id in ids}
+
+        eventually("all are suspended", lambda: statuses() == {"suspended"}, 20)
+
+    def test_a_user_who_resumes_a_delayed_start_cannot_approve_it(self):
+        leaver = self.key_user("leaver")
+        soon = (datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=8)).isoformat()
+        id = leaver.start("conversation", {"agent": "clerk", "input": "raise resumed 500"}, startAt=soon)
+        leaver.revoke()
+        eventually("it is suspended", lambda: self.boss.get(f"/v1/workflows/{id}")["status"] == "suspended")
+        self.boss.call("POST", f"/v1/workflows/{id}/resume")
+        assert decide(self.boss, pending(self.lead)["id"]) == 403
 
     def test_revocations_and_link_codes_cannot_fill_a_silo(self):
         for number in range(5):

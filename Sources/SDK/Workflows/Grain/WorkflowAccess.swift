@@ -93,11 +93,16 @@ struct WorkflowAccess: Sendable {
         let hadForeignInput = try identity().fields.hasForeignInput
         encodedCaller = encoded == encodedOwner ?? "{}" ? nil : encoded
         let caller = try Caller(encoded: encoded)
-        // The owner has written the earlier text, and can read whatever a model recalls for the caller.
-        let isGuest = caller.isRestricted && ownerID != nil && caller.ownerID != ownerID
-        if isGuest || isRepeated && hadForeignInput { try markForeignInput() }
+        if try isGuest(caller) || isRepeated && hadForeignInput { try markForeignInput() }
         try addRequester(caller)
         turn.identity = try identity()
+    }
+
+    /// Returns whether a user takes part in work of others, who can read whatever a model recalls for that user.
+    private func isGuest(_ caller: Caller) throws(OrchestraError) -> Bool {
+        guard caller.isRestricted else { return false }
+        if let ownerID { return caller.ownerID != ownerID }
+        return try owner().requesters.contains { $0 != caller.requesterID }
     }
 
     /// Returns the identity under which a user continues existing work, by forking it or by resuming its schedule.
@@ -119,6 +124,14 @@ struct WorkflowAccess: Sendable {
         if hadForeignInput { try markForeignInput() }
     }
 
+    /// Records the user who resumes a workflow that has never run, usually because its key was revoked.
+    mutating func recordLateStart(by user: Caller) throws(OrchestraError) {
+        // The owner's key may have been revoked because of the rights that it had.
+        guard user.ownerID != ownerID else { return try transfer(to: user) }
+        try addRequester(user)
+        try recordInput(from: user)
+    }
+
     /// Records that the owner has forked the work, which may have the text of other users.
     mutating func recordFork() throws(OrchestraError) {
         if try identity(takenOverBy: owner()).fields.hasForeignInput { try markForeignInput() }
@@ -130,7 +143,8 @@ struct WorkflowAccess: Sendable {
     /// when the workflow adopts its owner as the caller, as a conversation does for each of the owner's messages.
     mutating func recordInput(from sender: Caller) throws(OrchestraError) {
         let current = try Caller(encoded: encodedCaller ?? encodedOwner)
-        guard sender.isRestricted, sender.ownerID != current.ownerID else { return }
+        // The user's own work passes the text on if it sends a signal after it has been marked.
+        guard sender.isRestricted, sender.ownerID != current.ownerID || sender.fields.hasForeignInput else { return }
         try markForeignInput()
     }
 

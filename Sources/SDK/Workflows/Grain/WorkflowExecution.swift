@@ -290,6 +290,8 @@ struct WorkflowExecution: Sendable {
         try inbox.store(signal, &turn)
         // The function may have caught up by now.
         guard supervisor.isBehind || waiting != nil, turn.now >= workflow.startedAt else { return nil }
+        // The signal can arrive just before the reminder of a delayed start.
+        guard try await mayBegin(workflow, turn: &turn) else { return nil }
         return try await advance(&workflow, with: [], turn: &turn)
     }
 
@@ -384,10 +386,7 @@ struct WorkflowExecution: Sendable {
             return try await advance(&workflow, with: [.completion(completion)], turn: &turn, isCheck: true)
         }
         guard supervisor.suspension != nil else { return nil }
-        if hasNotBegun, turn.identity.authority == .user, turn.identity.ownerID == workflow.access.ownerID {
-            // The credential that started the workflow may have been revoked because of the rights that it had.
-            try workflow.access.transfer(to: turn.identity)
-        }
+        if hasNotBegun, turn.identity.authority == .user { try workflow.access.recordLateStart(by: turn.identity) }
         return try await advance(&workflow, with: [], turn: &turn, isCheck: true)
     }
 
@@ -397,8 +396,9 @@ struct WorkflowExecution: Sendable {
         workflow.recordCancellation(reason: reason)
         cancelledAt = turn.now
         try steps.abandon(reason: reason, in: workflow, turn: &turn)
-        let isWaitingForResume = hasNotBegun && supervisor.suspension != nil && supervisor.checkAt == nil
-        guard turn.now >= workflow.startedAt, !isWaitingForResume else { return .cancelled }
+        // A function that waits for its start time or for a resumption must not begin, because its key is unchecked.
+        let isWaitingToBegin = hasNotBegun && (supervisor.suspension == nil || supervisor.checkAt == nil)
+        guard turn.now >= workflow.startedAt, !isWaitingToBegin else { return .cancelled }
         // A suspended function can still compensate if it is able to resume within the grace period.
         let event = HistoryEvent.cancellation(at: turn.now.millisecondsSinceEpoch)
         return try await advance(&workflow, with: [event], turn: &turn, isCheck: supervisor.checkAt != nil)
