@@ -58,7 +58,11 @@ package actor MCPServer {
     /// Returns the server's tools. If the server is unavailable, it returns the last known list.
     ///
     /// - Throws: ``OrchestraError`` with `unavailable` if the server is unavailable and no list is cached.
-    func tools() async throws(OrchestraError) -> [Tool] {
+    nonisolated func tools() async throws(OrchestraError) -> [Tool] {
+        try await withSharedThreads { () async throws(OrchestraError) in try await cachedOrCurrentTools() }
+    }
+
+    private func cachedOrCurrentTools() async throws(OrchestraError) -> [Tool] {
         if let list, ContinuousClock.now < list.until { return list.tools }
         do throws(OrchestraError) {
             var tools: [Tool] = []
@@ -84,7 +88,7 @@ package actor MCPServer {
     /// - Returns: The text, images and files to send to the model.
     /// - Throws: ``ToolError`` if the server reports that the call failed, or ``OrchestraError`` with `outcomeUnknown`
     ///   if the call may have started but has no known result.
-    func call(
+    nonisolated func call(
         _ tool: String, _ arguments: JSONValue, idempotencyKey: String? = nil, timeout time: Duration
     ) async throws -> MessageContent {
         let result = try await result(of: tool, arguments, idempotencyKey: idempotencyKey, timeout: time)
@@ -117,15 +121,16 @@ package actor MCPServer {
     ///
     /// - Parameter idempotencyKey: The value of `orchestra/idempotencyKey` in the request's `_meta` object.
     /// - Throws: ``ToolError`` if the server rejects the call, or ``OrchestraError`` if it cannot be reached.
-    func result(
+    nonisolated func result(
         of tool: String, _ arguments: JSONValue, idempotencyKey: String?, timeout time: Duration
     ) async throws -> JSONValue {
         let metadata: [JSONValue.Member] = idempotencyKey.map { [("orchestra/idempotencyKey", .string($0))] } ?? []
         do throws(OrchestraError) {
+            let session = try await withSharedThreads { () async throws(OrchestraError) in try await self.session() }
             return try await MCPServer.request(
                 "tools/call", parameters: [("name", .string(tool)), ("arguments", arguments)], name: tool,
                 metadata: metadata,
-                timeout: time, session: session())
+                timeout: time, session: session)
         } catch {
             guard [.invalidArgument, .badConfiguration].contains(error.code) else { throw error }
             throw ToolError(error.message)

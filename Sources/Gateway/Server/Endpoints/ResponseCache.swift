@@ -24,7 +24,11 @@ actor ResponseCache<Body: APIValue> {
     /// Returns the cached response, and computes it again if it has expired.
     ///
     /// - Throws: The error of the computation. Errors are not cached, so the next call retries.
-    func get() async throws -> CachedBody {
+    nonisolated func get() async throws -> CachedBody {
+        try await withSharedThreads { try await cachedOrComputedBody() }
+    }
+
+    private func cachedOrComputedBody() async throws -> CachedBody {
         if let last, ContinuousClock.now - last.at < ResponseCache.lifetime { return last.answer }
         let pending = pending ?? Task { [compute] in try await compute() }
         self.pending = pending

@@ -84,3 +84,13 @@ extension Tenant {
         return try await withTaskExecutorPreference(executor) { () async throws(Failure) in try await work() }
     }
 }
+
+/// Runs work on Swift's shared pool, even if the current task uses the threads of a tenant.
+///
+/// Call an actor that several tenants share in this way. An actor runs on the threads of the task that has woken it, so
+/// all its callers would otherwise wait whenever that task's tenant is busy.
+package func withSharedThreads<Value, Failure>(
+    _ work: nonisolated(nonsending) () async throws(Failure) -> Value
+) async throws(Failure) -> Value {
+    try await withTaskExecutorPreference(globalConcurrentExecutor) { () async throws(Failure) in try await work() }
+}
