@@ -9,8 +9,8 @@ package final class SiloBlobs: Sendable {
     /// The time for which a workflow's function retries an unavailable store before the workflow is suspended.
     private static let retryTime = Duration.seconds(20)
 
-    /// The code with which a run stops if the budget has no room for a value. The run must not wait, because all
-    /// tenants share its thread. It is dropped and replayed later instead.
+    /// The code with which a run stops if the budget has no room for a value. The run must not wait, because it
+    /// would keep its thread and its other values. It is dropped and replayed later instead.
     static let memoryExhausted = OrchestraError.Code(rawValue: "blobMemoryExhausted")
 
     /// The time for which a blob without references is kept.
@@ -79,8 +79,11 @@ package final class SiloBlobs: Sendable {
     ///
     /// A workflow's function must not continue in any of its child tasks during a transfer, because the order of its
     /// steps would then depend on the speed of the store. ``WorkflowThreads`` replaces a thread that is blocked.
+    ///
+    /// - Parameter executor: Runs the transfer, which hashes the value. It must not need the calling thread.
     func transfer(
-        for key: String, _ body: @escaping @Sendable (TenantBlobs) async throws(OrchestraError) -> String
+        for key: String, on executor: TenantExecutor?,
+        _ body: @escaping @Sendable (TenantBlobs) async throws(OrchestraError) -> String
     ) -> Result<String, OrchestraError> {
         let blobs = (client.withLock { $0 } ?? .unconnected).blobs(of: key)
         let done = DispatchSemaphore(value: 0)
@@ -88,7 +91,7 @@ package final class SiloBlobs: Sendable {
         pending.add(1, ordering: .relaxed)
         defer { finishOperation() }
         // The task is detached from the function's executor, and this thread owns it by waiting for it.
-        Task.detached {
+        Task.detached(executorPreference: executor) {
             let end = ContinuousClock.now + SiloBlobs.retryTime
             defer { done.signal() }
             while true {

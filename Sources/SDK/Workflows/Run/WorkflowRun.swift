@@ -292,7 +292,9 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
         defer { mailbox.setTransferring(false) }
         // The transfer calls grains, whose turns cannot start until the turn that waits for this function has ended.
         if watchdog == .disabled { mailbox.markLate(hasThread: true) }
-        switch environment.blobs.transfer(for: key, body) {
+        // A function without threads of its own may be blocking one of the tenant's.
+        let executor = threads == nil ? nil : TenantExecutor.ifNeeded(for: Tenant(owning: key))
+        switch environment.blobs.transfer(for: key, on: executor, body) {
         case .success(let text): return text
         case .failure(let error) where error.code == .tooLarge: throw error
         case .failure(let error): throw suspend(for: error)

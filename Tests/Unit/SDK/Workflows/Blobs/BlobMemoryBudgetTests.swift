@@ -41,7 +41,7 @@ import Testing
     /// A silo's transfer blocks a thread that all tenants share, so it must not wait for the budget.
     @Test func aRefusedTransferIsNotRetried() {
         let attempts = Mutex(0)
-        _ = SiloBlobs().transfer(for: "~evil~large") { _ throws(OrchestraError) in
+        _ = SiloBlobs().transfer(for: "~evil~large", on: nil) { _ throws(OrchestraError) in
             attempts.withLock { $0 += 1 }
             throw OrchestraError(SiloBlobs.memoryExhausted, "There is no memory.")
         }
