@@ -1,6 +1,7 @@
+import Foundation
 import Orchestra
 
-/// A grain that crashes its process when it receives a specific text, to simulate a bug that traps.
+/// A grain that crashes its process or blocks its thread when it receives a specific text, to simulate a bug.
 struct Fragile: Grain, Codable {
     static let type: GrainType = "fragile"
     var count = 0
@@ -18,6 +19,8 @@ struct Fragile: Grain, Codable {
         Command(Hear.self) { fragile, hear, _ in
             // The trigger is a phrase that tests with random input do not generate.
             if hear.word == "end your process" { fatalError("Crashing on purpose for a test.") }
+            let file = String(hear.word.trimmingPrefix("be slow while "))
+            if file != hear.word, FileManager.default.fileExists(atPath: file) { Thread.sleep(forTimeInterval: 1) }
             fragile.count += 1
             return fragile.count
         }

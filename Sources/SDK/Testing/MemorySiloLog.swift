@@ -48,6 +48,10 @@ package struct MemorySiloLog: SiloLog {
         log.reader(at: offsets)
     }
 
+    package func reopenInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource {
+        log.reader(at: offsets)
+    }
+
     package func watermarks(of place: TopicPartition) async throws(KafkaError) -> (low: Int64, high: Int64) {
         await log.watermarks(of: place)
     }

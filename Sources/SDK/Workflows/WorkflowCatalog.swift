@@ -16,8 +16,8 @@ package final class WorkflowCatalog: Sendable {
     let logger: Logger
     /// Receives the spans of traced workflows, or `nil` if tracing is off.
     let spans: SpanSink?
-    /// The threads that run functions. If it is `nil`, a function runs on the thread of its turn.
-    let threads: WorkflowThreads?
+    /// Whether functions run on ``WorkflowThreads``. Otherwise a function runs on the thread of its turn.
+    let hasThreads: Bool
     let watchdog: WorkflowWatchdog
     /// Whether every history event causes a full replay, as if the silo had just started.
     let alwaysReplays: Bool
@@ -58,7 +58,7 @@ package final class WorkflowCatalog: Sendable {
         self.idleRetention = idleRetention
         self.logger = logger
         self.spans = spans
-        threads = hasThreads ? .shared : nil
+        self.hasThreads = hasThreads
         self.watchdog = watchdog
         self.alwaysReplays = alwaysReplays
         var functions: [String: [WorkflowFunction]] = [:]
@@ -97,7 +97,7 @@ package final class WorkflowCatalog: Sendable {
         options.handlesPoisonMessages = true
         options.publishesToAllStreams = true
         options.additionalStreams = taskStreams
-        options.preferredExecutor = threads
+        if hasThreads { options.preferredExecutor = { WorkflowThreads.pool(of: $0) } }
         options.dependency = self
         var blobOptions = GrainOptions(essentialCommands: BlobRecord.essentialCommands.union([BlobUsage.Add.name]))
         blobOptions.dependency = self

@@ -156,7 +156,8 @@ struct WorkflowJournal {
                 id: id, logger: catalog.logger, caller: caller, blobs: catalog.blobs, function: catalog.function),
             startedAt: origin.startedAt,
             validator: ReplayValidator(recorded: steps, settledEvents: origin.settledEvents),
-            seed: origin.continuations ^ seed << 32, threads: catalog.threads, watchdog: catalog.watchdog)
+            seed: origin.continuations ^ seed << 32,
+            threads: catalog.hasThreads ? .pool(of: Tenant(owning: id)) : nil, watchdog: catalog.watchdog)
         run.deliver(events)
         return (run, version)
     }

@@ -54,6 +54,8 @@ package final class Backup {
     /// The offsets up to which the changelog has been copied.
     private var copied: Offsets = [:]
     private var progressRecords: [Int32: Bytes] = [:]
+    /// The progress of each partition at the cut, once the changelog has been copied.
+    private var progressAtCut: [Int32: PartitionProgress] = [:]
     private var blobRecords: [GrainID: Bytes] = [:]
     /// The ids of the blobs that unprocessed records mention.
     private var pendingBlobs: Set<String> = []
@@ -115,7 +117,9 @@ package final class Backup {
         var starts = try await offsets(at: .start, of: Array(cut.keys), admin: admin).merging(
             completed, uniquingKeysWith: max)
         for (partition, value) in progressRecords {
-            for (topic, next) in try await storage.codec.decode(PartitionProgress.self, from: value).nextOffsets {
+            let progress = try await storage.codec.decode(PartitionProgress.self, from: value)
+            progressAtCut[partition] = progress
+            for (topic, next) in progress.earliestOffsets {
                 let place = TopicPartition(topic: topic, partition: partition)
                 starts[place] = starts[place].map { max($0, next) }
             }
@@ -277,6 +281,8 @@ package final class Backup {
     private func add(_ record: ConsumedRecord) throws {
         let topic = record.topicPartition.topic
         let partition = record.topicPartition.partition
+        // The copy starts at the tenant that is furthest behind, so it passes processed records of the others.
+        if progressAtCut[partition]?.hasProcessed(record) == true { return }
         if topic == Topics.state {
             switch ChangelogKey(record.key ?? []) {
             case .claim: return

@@ -26,7 +26,8 @@ package struct PartitionProgress: AvroRecord {
                 {"name": "silo", "type": "string", "doc": "The silo that last ran the input."},
                 {"name": "generation", "type": "long"}
               ]}}, "default": []},
-            {"name": "inputResets", "type": {"type": "map", "values": "long"}, "default": {}, "doc": "For each topic, the time of the last offset reset that nextOffsets reflects, in milliseconds since the epoch."}
+            {"name": "inputResets", "type": {"type": "map", "values": "long"}, "default": {}, "doc": "For each topic, the time of the last offset reset that nextOffsets reflects, in milliseconds since the epoch."},
+            {"name": "laneOffsets", "type": {"type": "map", "values": {"type": "map", "values": "long"}}, "default": {}, "doc": "For each tenant that has a lane, the next input offset for each topic. It replaces nextOffsets for the records of that tenant."}
           ]
         }
         """#
@@ -42,6 +43,9 @@ package struct PartitionProgress: AvroRecord {
     package var suspects: [SuspectInput]
     /// For each topic, the time of the last offset reset that nextOffsets reflects, in milliseconds since the epoch.
     package var inputResets: [String: Int64]
+    /// For each tenant that has a lane, the next input offset for each topic. It replaces nextOffsets for the records
+    /// of that tenant.
+    package var laneOffsets: [String: [String: Int64]]
 
     package init(
         sequence: Int64,
@@ -49,7 +53,8 @@ package struct PartitionProgress: AvroRecord {
         lastTime: Timestamp,
         forgottenCallsEnd: Timestamp = Timestamp(millisecondsSinceEpoch: 0),
         suspects: [SuspectInput] = [],
-        inputResets: [String: Int64] = [:]
+        inputResets: [String: Int64] = [:],
+        laneOffsets: [String: [String: Int64]] = [:]
     ) {
         self.sequence = sequence
         self.nextOffsets = nextOffsets
@@ -57,6 +62,7 @@ package struct PartitionProgress: AvroRecord {
         self.forgottenCallsEnd = forgottenCallsEnd
         self.suspects = suspects
         self.inputResets = inputResets
+        self.laneOffsets = laneOffsets
     }
 
     package init(from reader: inout AvroReader) throws(AvroError) {
@@ -66,6 +72,7 @@ package struct PartitionProgress: AvroRecord {
         forgottenCallsEnd = try reader.readTimestamp()
         suspects = try reader.readArray { (reader: inout AvroReader) throws(AvroError) in try reader.readRecord(SuspectInput.self) }
         inputResets = try reader.readMap { (reader: inout AvroReader) throws(AvroError) in try reader.readLong() }
+        laneOffsets = try reader.readMap { (reader: inout AvroReader) throws(AvroError) in try reader.readMap { (reader: inout AvroReader) throws(AvroError) in try reader.readLong() } }
     }
 
     package func write(to writer: inout AvroWriter) {
@@ -75,6 +82,7 @@ package struct PartitionProgress: AvroRecord {
         writer.writeTimestamp(forgottenCallsEnd)
         writer.writeArray(suspects) { writer, value in value.write(to: &writer) }
         writer.writeMap(inputResets) { writer, value in writer.writeLong(value) }
+        writer.writeMap(laneOffsets) { writer, value in writer.writeMap(value) { writer, value in writer.writeLong(value) } }
     }
 
     package init(resolving value: AvroValue) throws(AvroError) {
@@ -84,6 +92,7 @@ package struct PartitionProgress: AvroRecord {
         forgottenCallsEnd = try value.field("forgottenCallsEnd") { value throws(AvroError) in try value.timestampValue() }
         suspects = try value.field("suspects") { value throws(AvroError) in try value.arrayValue { value throws(AvroError) in try SuspectInput(resolving: value) } }
         inputResets = try value.field("inputResets") { value throws(AvroError) in try value.mapValue { value throws(AvroError) in try value.longValue() } }
+        laneOffsets = try value.field("laneOffsets") { value throws(AvroError) in try value.mapValue { value throws(AvroError) in try value.mapValue { value throws(AvroError) in try value.longValue() } } }
     }
 }
 

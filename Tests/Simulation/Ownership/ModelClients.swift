@@ -254,6 +254,10 @@ final class ModelLog: SiloLog, @unchecked Sendable {
         try open(offsets)
     }
 
+    func reopenInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource {
+        ModelRecordSource(offsets, isCommitted: true, on: host, kafka) {}
+    }
+
     func watermarks(of place: TopicPartition) async throws(KafkaError) -> (low: Int64, high: Int64) {
         (0, try await end(of: place))
     }

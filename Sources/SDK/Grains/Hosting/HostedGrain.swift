@@ -1,3 +1,5 @@
+package import OrchestraCore
+
 /// A grain type and the options with which a silo runs it.
 ///
 /// An application's grains use the default options. The runtime has no other knowledge of built-in grains, such as the
@@ -52,8 +54,8 @@ package struct GrainOptions: Sendable {
     package var additionalStreams: [StreamDescription] = []
     /// The policy of a built-in grain. It is `nil` for a grain of the application, which checks its callers itself.
     package fileprivate(set) var access: AccessRules?
-    /// The executor for a small batch that has only turns of this grain type.
-    package var preferredExecutor: (any TaskExecutor)?
+    /// Returns the executor for a tenant that has only a few turns in a batch, all of this grain type.
+    package var preferredExecutor: (@Sendable (Tenant) -> any TaskExecutor)?
     /// An object that the grain's turns can read through their environment.
     package var dependency: (any AnyObject & Sendable)?
 

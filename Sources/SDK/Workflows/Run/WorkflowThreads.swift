@@ -1,7 +1,12 @@
 import DequeModule
 import Foundation
+import OrchestraCore
+import Synchronization
 
 /// A thread pool that runs workflow functions separately from other grains.
+///
+/// Each tenant has its own pool, so its functions never wait behind those of another tenant. The threads of a pool end
+/// when it has been idle for a while.
 ///
 /// A function must not block. If it does, a watchdog replaces its thread, so that other functions are delayed only
 /// briefly.
@@ -11,7 +16,9 @@ import Foundation
 /// thread takes longer than most functions do. If the thread stays busy, the watchdog wakes another one.
 final class WorkflowThreads: TaskExecutor, @unchecked Sendable {
     // `condition` protects all mutable state.
-    static let shared = WorkflowThreads()
+    private static let pools = Mutex<[Tenant: WorkflowThreads]>([:])
+    /// The number of seconds without work after which the threads end.
+    private static let idleSeconds = 10.0
     /// The time that a function may hold its thread before its turn stops waiting and the thread is replaced.
     static let blockingThreshold = Duration.milliseconds(100)
     private static let count = 2
@@ -30,7 +37,7 @@ final class WorkflowThreads: TaskExecutor, @unchecked Sendable {
         var work: Work?
         var run: WorkflowRun? { if case .run(let run) = work { run } else { nil } }
         var since = ContinuousClock.now
-        /// Whether the thread is blocked and has been replaced. It receives no more work.
+        /// Whether the thread receives no more work, because it has blocked or the pool was idle.
         var isReplaced = false
     }
 
@@ -43,6 +50,16 @@ final class WorkflowThreads: TaskExecutor, @unchecked Sendable {
     private var isWatchdogAsleep = false
     /// Wakes the watchdog.
     private let alarm = DispatchSemaphore(value: 0)
+
+    /// Returns the pool of a tenant.
+    static func pool(of tenant: Tenant) -> WorkflowThreads {
+        pools.withLock { pools in
+            if let pool = pools[tenant] { return pool }
+            let pool = WorkflowThreads()
+            pools[tenant] = pool
+            return pool
+        }
+    }
 
     func add(_ run: WorkflowRun) { add(.run(run)) }
 
@@ -114,11 +131,23 @@ final class WorkflowThreads: TaskExecutor, @unchecked Sendable {
                 isWatchdogAsleep = busy == 0
                 return isWatchdogAsleep
             }
-            if isIdle { alarm.wait() }
+            if isIdle, alarm.wait(timeout: .now() + WorkflowThreads.idleSeconds) == .timedOut, endThreadsIfIdle() {
+                return
+            }
             Thread.sleep(forTimeInterval: 0.02)
             let (running, queued) = collectLateRuns()
             for run in running where run.watchdog == .realTime { run.mailbox.markLate(hasThread: true) }
             for run in queued where run.watchdog == .realTime { run.mailbox.markLate(hasThread: false) }
+        }
+    }
+
+    /// Ends all threads unless work has arrived since the watchdog fell asleep. The next work starts new ones.
+    private func endThreadsIfIdle() -> Bool {
+        condition.withLock {
+            guard isWatchdogAsleep else { return false }
+            for runner in exchange(&runners, with: []) { runner.isReplaced = true }
+            condition.broadcast()
+            return true
         }
     }
 

@@ -5,6 +5,17 @@ import OrchestraRecords
 /// The inputs that one transaction consumes. The batch is kept until the transaction commits, so that it can be
 /// retried.
 package struct Batch: Sendable {
+    /// The origin of a batch's inputs. See ``TenantLanes``.
+    enum Source: Equatable {
+        /// The partition's queues. The records of the given tenants only advance the shared offsets.
+        case shared(skipping: Set<Tenant>)
+        /// The lane of a tenant.
+        case lane(Tenant)
+    }
+
+    var source = Source.shared(skipping: [])
+    /// The batch's jobs, if they have already run as a part of a batch that was split.
+    var finishedJobs: [GrainJob]?
     /// Records and end-of-partition events, in arrival order.
     package var events: [RecordStreamEvent] = []
     package var calls: [PendingCall] = []
@@ -34,8 +45,15 @@ package struct Batch: Sendable {
         events.count + calls.count + timers.count <= 64 && events.reduce(0) { $0 + $1.size } <= bytes
     }
 
-    /// Returns the next offset to read from each topic after this batch.
+    /// Returns whether the batch leaves a record to the lane of its tenant.
+    func skips(_ record: ConsumedRecord) -> Bool {
+        guard case .shared(let skipped) = source, !skipped.isEmpty else { return false }
+        return skipped.contains(record.tenant)
+    }
+
+    /// Returns the shared offset of each topic after this batch.
     package func positions(from start: [String: Int64]) -> [String: Int64] {
+        guard case .shared = source else { return start }
         var result = start
         for event in events {
             switch event {
@@ -72,12 +90,14 @@ package struct Batch: Sendable {
         var singles = [Batch]()
         rest.contentAborts = 0
         rest.isSuspect = false
+        rest.finishedJobs = nil
         while !rest.isWithoutInput { singles.append(rest.removeFirstInput()) }
         return rest.events.isEmpty ? singles : singles + [rest]
     }
 
     private mutating func removeFirstInput() -> Batch {
         var single = Batch()
+        single.source = source
         single.contentAborts = 1
         while !events.isEmpty {
             let event = events.removeFirst()

@@ -134,7 +134,7 @@ package struct BatchOutput: Sendable {
         records.append(origin.stateRecord(.progress, value))
         changes.append(ChangelogChange(.progress(progress), value: value))
         var offsets: [TopicPartition: Int64] = [:]
-        for (topic, offset) in progress.nextOffsets {
+        for (topic, offset) in progress.earliestOffsets {
             offsets[TopicPartition(topic: topic, partition: origin.partition)] = offset
         }
         transaction = TransactionBatch(records: records, offsets: offsets)

@@ -37,6 +37,20 @@ package struct CallMailbox: Sendable {
         return taken
     }
 
+    /// Removes and returns the oldest calls that match a condition and whose callers are still waiting.
+    mutating func dequeue(maximum: Int, where isIncluded: (PendingCall) -> Bool) -> [PendingCall] {
+        var taken: [PendingCall] = []
+        for call in exchange(&calls, with: []) {
+            guard taken.count < maximum, isIncluded(call) else {
+                calls.append(call)
+                continue
+            }
+            release(call)
+            if !call.isAnswered { taken.append(call) }
+        }
+        return taken
+    }
+
     /// Removes and returns the calls that have expired or were cancelled. Their turns have not started.
     package mutating func removeExpired(at now: ContinuousClock.Instant) -> [PendingCall] {
         guard calls.contains(where: { $0.deadline <= now || $0.isAnswered }) else { return [] }

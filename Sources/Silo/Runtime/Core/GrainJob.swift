@@ -9,7 +9,8 @@ import OrchestraRecords
 /// leaves the copy unchanged.
 ///
 /// ``runImmediately(beforeTurn:)`` returns `false` when the job has to wait for an asynchronous handler, a retry
-/// backoff or a schema from the registry. Call ``run(beforeTurn:sleeping:)`` to finish the job.
+/// backoff or a schema from the registry. Call ``run(beforeTurn:sleeping:)`` to finish the job. Both
+/// methods stop early if their task is cancelled, because its job has then been abandoned.
 package struct GrainJob: Sendable {
     /// The maximum number of attempts for a turn that throws.
     private static let maximumAttempts = 3
@@ -146,6 +147,7 @@ package struct GrainJob: Sendable {
     /// - Returns: Whether the job is finished.
     package mutating func runImmediately(beforeTurn: (GrainJob?) -> Void = { _ in }) -> Bool {
         while !isFinished {
+            guard !Task.isCancelled else { return false }
             if verdicts.count == inputs.count {
                 encodeState()
                 continue
@@ -180,7 +182,7 @@ package struct GrainJob: Sendable {
         beforeTurn: (GrainJob?) -> ContinuousClock.Instant? = { _ in nil }, sleeping sleep: (Duration) async -> Void
     ) async {
         var isContinued = attempts > 0
-        while !isFinished {
+        while !isFinished, !Task.isCancelled {
             if let retryDelay {
                 await sleep(retryDelay)
                 self.retryDelay = nil
@@ -394,14 +396,8 @@ package struct GrainJob: Sendable {
         }
         guard case .call(let call) = input.source else { return nil }
         switch memory[call.request.memoryKey] {
-        case nil:
-            guard let calls = constants.calls,
-                !calls.timeShares.admitsCommand(of: Tenant(owning: grain.key), at: calls.now)
-            else { return nil }
-            return .rejected(
-                OrchestraError(
-                    .unavailable, "The partition of \(grain) is busy with earlier commands of this tenant.",
-                    nextStep: "Try again."))
+        // The call has timed out or was cancelled behind earlier turns, so its turn would only delay later ones.
+        case nil: return call.isAnswered ? .skipped : nil
         case .answered(let reply): return .repeated(reply: reply)
         case .forgotten:
             return .rejected(

@@ -45,11 +45,19 @@ extension Partition {
         if let pausedUntil, pausedUntil > now.instant { return .wait }
         pausedUntil = nil
         if let first = pending.popFirst() { return .run(first) }
-        let isIsolating = !suspectTopics.isEmpty
-        guard var batch = makeBatch(at: now) else { return .wait }
-        let isAlone = isIsolating || suspectsTimers && !batch.timers.isEmpty
-        batch.isSuspect = isAlone && batch.inputName != nil
-        return .run(batch)
+        if let obstructedUntil, obstructedUntil <= now.instant { self.obstructedUntil = nil }
+        if let recordsBlockedUntil, recordsBlockedUntil <= now.instant { self.recordsBlockedUntil = nil }
+        // A commit must remove the offsets of a closed lane, or they would fall behind the retention of the topics.
+        if !lanes.isEmpty, lanes.closeFinished(at: processedOffsets), positionsAheadSince == nil {
+            positionsAheadSince = now.instant
+        }
+        let next =
+            lanes.isEmpty || laneWasLast
+            ? makeSharedBatch(at: now) ?? makeLaneBatch() : makeLaneBatch() ?? makeSharedBatch(at: now)
+        inFlight = next?.calls ?? []
+        guard let next else { return .wait }
+        if case .lane = next.source { laneWasLast = true } else { laneWasLast = false }
+        return .run(next)
     }
 
     /// Commits positions that have advanced past transaction markers, if that is currently possible.
@@ -65,36 +73,33 @@ extension Partition {
         return .run(batch)
     }
 
-    private mutating func makeBatch(at now: Now) -> Batch? {
+    var mayFireTimers: Bool { obstructedUntil == nil && !holdsTimers }
+
+    /// A full silo consumes no records. Its mailbox admits only essential commands, and those still run.
+    var mayConsumeRecords: Bool { !isOverBudget && recordsBlockedUntil == nil && obstructedUntil == nil }
+
+    private mutating func makeSharedBatch(at now: Now) -> Batch? {
         var batch = Batch()
+        batch.source = .shared(skipping: lanes.tenants)
         // While a poison message is suspected, records run one at a time. Calls are not redelivered after a crash, so
         // they run together in every other batch.
         let isIsolating = !suspectTopics.isEmpty
         let limit = isIsolating ? 1 : limits.maximumBatchRecords
-        if let obstructedUntil, obstructedUntil <= now.instant { self.obstructedUntil = nil }
-        let isBlockedByAnotherGrain = obstructedUntil != nil
-        if let recordsBlockedUntil, recordsBlockedUntil <= now.instant { self.recordsBlockedUntil = nil }
-        let mayFireTimers = !isBlockedByAnotherGrain && !holdsTimers
         // Thousands of timers may be due after an outage, so timers alternate with the other inputs.
         let othersAreFirst = isSuspicious && timerWasLast
         if mayFireTimers, !othersAreFirst { addTimers(into: &batch, at: now, limit: limit) }
-        // A full silo consumes no records. Its mailbox admits only essential commands, and those still run.
         if !isSuspicious || batch.timers.isEmpty {
-            if !isIsolating || !callsWereLast { batch.calls = mailbox.dequeue(maximum: limits.maximumBatchRecords) }
-            if !isOverBudget, recordsBlockedUntil == nil, !isBlockedByAnotherGrain, !isIsolating || batch.calls.isEmpty
-            {
-                addEvents(into: &batch, limit: limit)
-            }
-            if isIsolating, batch.calls.isEmpty, batch.events.isEmpty {
-                batch.calls = mailbox.dequeue(maximum: limits.maximumBatchRecords)
-            }
+            if !isIsolating || !callsWereLast { addCalls(into: &batch) }
+            if mayConsumeRecords, !isIsolating || batch.calls.isEmpty { addEvents(into: &batch, limit: limit) }
+            if isIsolating, batch.calls.isEmpty, batch.events.isEmpty { addCalls(into: &batch) }
         }
         if mayFireTimers, othersAreFirst, batch.calls.isEmpty, batch.events.isEmpty {
             addTimers(into: &batch, at: now, limit: limit)
         }
         timerWasLast = !batch.timers.isEmpty
         if !timerWasLast { callsWereLast = !batch.calls.isEmpty }
-        inFlight = batch.calls
+        let isAlone = isIsolating || suspectsTimers && !batch.timers.isEmpty
+        batch.isSuspect = isAlone && batch.inputName != nil
         if batch.isWithoutInput, batch.events.isEmpty {
             guard let positionsAheadSince, now.instant - positionsAheadSince >= Partition.positionDelay else {
                 return nil
@@ -107,8 +112,16 @@ extension Partition {
 
     private mutating func addTimers(into batch: inout Batch, at now: Now, limit: Int) {
         let limit = isSuspicious ? 1 : isolatedTimers == nil ? limit : min(limit, Partition.maximumIsolatedTimers)
-        batch.timers = state.removeDueTimers(at: state.time(at: now), limit: limit)
-        if batch.timers.isEmpty { isolatedTimers = nil }
+        let due = state.removeDueTimers(at: state.time(at: now), limit: limit)
+        if due.isEmpty { isolatedTimers = nil }
+        batch.timers = lanes.takeReminders(from: due)
+    }
+
+    private mutating func addCalls(into batch: inout Batch) {
+        let limit = limits.maximumBatchRecords
+        batch.calls =
+            lanes.isEmpty
+            ? mailbox.dequeue(maximum: limit) : mailbox.dequeue(maximum: limit) { [lanes] in lanes[$0.tenant] == nil }
     }
 
     private mutating func addEvents(into batch: inout Batch, limit: Int) {
@@ -130,11 +143,14 @@ extension Partition {
         fileprivate var state: PartitionState
         fileprivate var now: Timestamp
         fileprivate var processedOffsets: [String: Int64]
+        fileprivate var laneOffsets: [String: [String: Int64]]
         fileprivate var suspects: [SuspectInput]
+        /// The time after which slow tenants leave the batch, or `nil` if the batch cannot be split.
+        let patience: Duration?
 
-        /// Returns the grains with inputs in the batch that must first be loaded from the local store.
-        func missingGrains(of prepared: PreparedBatch) -> Set<GrainID> {
-            Set(prepared.inputs.indices.lazy.map { prepared.inputs[$0].grain }.filter { !state.isResident($0) })
+        /// Returns those of the given grains that must first be loaded from the local store.
+        func missingGrains(among grains: some Sequence<GrainID>) -> Set<GrainID> {
+            Set(grains.lazy.filter { !state.isResident($0) })
         }
 
         /// Returns one job for each grain that has inputs in the batch.
@@ -176,23 +192,25 @@ extension Partition {
             let progress = PartitionProgress(
                 sequence: state.sequence + 1, nextOffsets: batch.positions(from: processedOffsets), lastTime: now,
                 forgottenCallsEnd: state.forgottenCallsEnd, suspects: suspects.filter { $0.input != batch.inputName },
-                inputResets: state.inputResets)
+                inputResets: state.inputResets, laneOffsets: laneOffsets)
             return BatchOutput(progress: progress, replies: state.replies.vacancies)
         }
     }
 
     /// Returns a snapshot for the next batch. Release it before publishing the batch, or publishing copies the state.
-    package mutating func basis(at moment: Now) -> Basis {
+    package mutating func basis(for batch: Batch, at moment: Now) -> Basis {
         let now = state.time(at: moment)
+        let keepsSuspects = isSuspicious || lanes.hasSuspects
         return Basis(
-            state: state, now: now, processedOffsets: processedOffsets,
-            suspects: isSuspicious ? state.progress?.suspects ?? [] : [])
+            state: state, now: now, processedOffsets: processedOffsets, laneOffsets: lanes.offsets(after: batch),
+            suspects: keepsSuspects ? state.progress?.suspects ?? [] : [],
+            patience: canSplit(batch) ? TenantLanes.patience : nil)
     }
 
     /// Applies a batch that has committed or had nothing to commit, and returns the replies to send.
     package mutating func publish(_ output: BatchOutput, of batch: Batch) -> PendingReplies {
         committing = []
-        markProcessed(batch.events)
+        markProcessed(batch)
         // Timers fire in order of their due times, so keep running them one at a time while the timer that crashed a
         // previous owner may still be queued.
         if suspectsTimers, let timer = batch.timers.first,
@@ -213,18 +231,16 @@ extension Partition {
         }
         return PendingReplies(
             replies: replies, rejections: output.rejections,
-            queries: waiters.removeReady(
-                committed: output.commits.lazy.map(\.grain), processedOffsets: processedOffsets))
+            queries: removeReadyQueries(committed: output.commits.lazy.map(\.grain)))
     }
 
     /// Applies positions that only advanced past transaction markers, without starting a transaction for them.
     package mutating func publishPositions(of batch: Batch, at instant: ContinuousClock.Instant) -> PendingReplies {
         inFlight = pending.flatMap(\.calls)
-        markProcessed(batch.events)
+        markProcessed(batch)
         processedOffsets = batch.positions(from: processedOffsets)
         if processedOffsets != state.progress?.nextOffsets, positionsAheadSince == nil { positionsAheadSince = instant }
-        return PendingReplies(
-            queries: waiters.removeReady(committed: EmptyCollection<GrainID>(), processedOffsets: processedOffsets))
+        return PendingReplies(queries: removeReadyQueries(committed: EmptyCollection()))
     }
 
     // MARK: Unavailable dependencies
@@ -241,10 +257,10 @@ extension Partition {
             batch = Batch()
             return
         }
-        returnEvents(Array(batch.events[index...]))
+        returnInputs(of: batch, fromEvent: index)
         batch.events.removeSubrange(index...)
-        state.reinstate(batch.timers)
         batch.timers = []
+        batch.finishedJobs = nil
         recordsBlockedUntil = until
     }
 
@@ -257,17 +273,24 @@ extension Partition {
         guard isBlockedByAnotherGrain, pending.isEmpty, batch.contentAborts == 0, !batch.commitsPositions else {
             return retry(batch, until: until)
         }
-        returnEvents(batch.events)
-        state.reinstate(batch.timers)
+        returnInputs(of: batch, fromEvent: 0)
         obstructedUntil = until
         var calls = Batch()
+        calls.source = batch.source
         calls.calls = batch.calls
         if !calls.calls.isEmpty { pending.append(calls) }
     }
 
-    private mutating func returnEvents(_ rest: [RecordStreamEvent]) {
-        events.prepend(contentsOf: rest)
-        eventBytes += rest.reduce(0) { $0 + $1.size }
+    /// Returns a batch's timers, and its events from an index onward, to their queues.
+    private mutating func returnInputs(of batch: Batch, fromEvent index: Int) {
+        switch batch.source {
+        case .shared:
+            events.prepend(contentsOf: batch.events[index...])
+            eventBytes += batch.events[index...].reduce(0) { $0 + $1.size }
+            state.reinstate(batch.timers)
+        // The records have not left the lane.
+        case .lane(let tenant): lanes.update(tenant) { $0.timers.prepend(contentsOf: batch.timers) }
+        }
     }
 
     // MARK: Aborts
@@ -275,7 +298,7 @@ extension Partition {
     /// Wakes the queries that were waiting for the failed commit, so that they read the current state.
     package mutating func abandonCommit() -> PendingReplies {
         defer { committing = [] }
-        return PendingReplies(queries: waiters.removeReady(committed: committing, processedOffsets: processedOffsets))
+        return PendingReplies(queries: removeReadyQueries(committed: committing))
     }
 
     /// Decides how to recover from a failed transaction.
@@ -312,6 +335,8 @@ extension Partition {
     }
 
     private mutating func retry(_ batch: Batch, until: ContinuousClock.Instant?) {
+        var batch = batch
+        batch.finishedJobs = nil
         pending.prepend(batch)
         if let until { pausedUntil = until }
     }

@@ -54,10 +54,7 @@ extension Partition {
     ) -> (counts: Bool, next: InMemoryActivations.Start?, queries: [QueryWait]) {
         let (counts, next) = inMemory.finish(start, end, turnTime: turnTime, at: now)
         guard counts, waiters.count > 0 else { return (counts, next, []) }
-        return (
-            counts, next,
-            waiters.removeReady(committed: CollectionOfOne(start.grain), processedOffsets: processedOffsets)
-        )
+        return (counts, next, removeReadyQueries(committed: CollectionOfOne(start.grain)))
     }
 
     /// Discards the in-memory grains and fails their calls when the partition is no longer served.

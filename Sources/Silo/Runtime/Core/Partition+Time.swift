@@ -31,7 +31,8 @@ extension Partition {
     package mutating func tick(at now: Now, isOverBudget: Bool) -> TickResult {
         var result = TickResult()
         result.replies.reject(mailbox.removeExpired(at: now.instant), OrchestraError.late)
-        result.replies.reject(inFlight.filter { $0.deadline <= now.instant && !$0.isAnswered }) { request in
+        let started = lanes.isEmpty ? inFlight : inFlight + lanes.startedCalls
+        result.replies.reject(started.filter { $0.deadline <= now.instant && !$0.isAnswered }) { request in
             OrchestraError(
                 .outcomeUnknown, "\(request.method) of \(request.grain) timed out after it had started.",
                 nextStep: "Retry the call with the same request id.")
@@ -43,7 +44,7 @@ extension Partition {
         abandonExpiredInMemoryTurns(at: now.instant, &result)
         result.hasCrossedBudget = self.isOverBudget != isOverBudget
         self.isOverBudget = isOverBudget
-        let isAwaited = !mailbox.isEmpty || !inFlight.isEmpty || inMemory.callCount > 0
+        let isAwaited = !mailbox.isEmpty || !started.isEmpty || inMemory.callCount > 0
         if isServing {
             result.nextWork = nextWork(at: now)
             result.lead = noticeLead(at: now)

@@ -19,8 +19,12 @@ package struct Partition: Sendable {
     package var reading: ChangelogReading?
     /// The instant until which fenced previous owners may still respond to queries from stale state.
     package var fencedLeaseExpiry: ContinuousClock.Instant?
-    /// The next offset of each input topic. All earlier records have been processed and committed.
+    /// The shared offset of each input topic. All earlier records have been processed and committed, except for those
+    /// of the tenants that have a lane.
     package var processedOffsets: [String: Int64] = [:]
+    var lanes = TenantLanes()
+    /// Whether the last batch came from a lane. Used to alternate between lanes and shared batches.
+    var laneWasLast = false
     /// The end offsets of the input topics at the time of the takeover. An entry is removed when its offset is reached.
     private var backlog: [String: Int64] = [:]
     /// The error with which all calls are permanently rejected.
@@ -128,7 +132,9 @@ package struct Partition: Sendable {
         deadOwners = Set(dead.map { Owner(silo: $0.silo, generation: $0.generation) })
         guard let last = state.claims.latest else { return 0 }
         let service = state.progress?.lastTime.duration(since: last.claimedAt) ?? .zero
-        guard last.position == position || service < Partition.shortService else { return 0 }
+        // Other tenants make progress while the turns of a lane run.
+        let hadLanes = state.progress?.laneOffsets.isEmpty == false
+        guard last.position == position || service < Partition.shortService || hadLanes else { return 0 }
         return last.crashCount + (dead.contains(last) ? 1 : 0)
     }
 
@@ -169,12 +175,13 @@ package struct Partition: Sendable {
     /// fire while the silo is over its memory limit, because running them frees memory.
     var holdsTimers: Bool { !isOverBudget && (!backlog.isEmpty || recordsBlockedUntil != nil) }
 
-    /// Updates the suspect topics and the backlog after the given events were processed without a crash.
-    mutating func markProcessed(_ events: [RecordStreamEvent]) {
-        guard !suspectTopics.isEmpty || !backlog.isEmpty else { return }
+    /// Updates the lanes, the suspect topics and the backlog after a batch was processed without a crash.
+    mutating func markProcessed(_ batch: Batch) {
+        advanceLanes(past: batch)
+        guard case .shared = batch.source, !suspectTopics.isEmpty || !backlog.isEmpty else { return }
         // In a run of records from the same topic, only the last one matters.
         var later: String?
-        for event in events.reversed() {
+        for event in batch.events.reversed() {
             switch event {
             case .record(let record):
                 let topic = record.topicPartition.topic
@@ -201,6 +208,7 @@ package struct Partition: Sendable {
         let isSuspicious = crashCount >= Partition.crashesBeforeIsolation || state.progress?.suspects.isEmpty == false
         suspectTopics = isSuspicious ? Set(processedOffsets.keys) : []
         isolatedTimers = isSuspicious ? Partition.maximumIsolatedTimers : nil
+        lanes.updateAll { [limits] in $0.isolatedInputCount = isSuspicious ? limits.maximumBatchRecords : 0 }
         return PendingReplies(queries: waiters.removeAll())
     }
 
@@ -224,6 +232,8 @@ package struct Partition: Sendable {
                 nextStep: "Retry the call with the same request id.")
         }
         inFlight = []
+        // The turns of these commands have certainly not been committed.
+        replies.reject(exchange(&lanes, with: TenantLanes()).startedCalls) { [number] _ in .moved(number) }
         return replies
     }
 
@@ -302,10 +312,19 @@ package struct Partition: Sendable {
     /// - Parameters:
     ///   - restored: The restored state.
     ///   - positions: The offsets at which the input topics resume.
+    ///   - lanePositions: The offsets at which each lane resumes, by the name of its tenant.
     ///   - ends: The current end offsets of the input topics.
     package mutating func install(
-        _ restored: PartitionState, at positions: [String: Int64], ends: [String: Int64]
+        _ restored: PartitionState, at positions: [String: Int64], lanePositions: [String: [String: Int64]] = [:],
+        ends: [String: Int64]
     ) {
+        lanes = TenantLanes()
+        for (name, offsets) in lanePositions.sorted(by: { $0.key < $1.key }) {
+            let tenant = Tenant(owning: "~\(name)~")
+            // A topic that this silo does not handle has no end offset. The lane must not wait for its records.
+            let handled = offsets.filter { ends[$0.key] != nil }
+            lanes.open(TenantLane(tenant, at: positions.merging(handled) { $1 }, limits: limits))
+        }
         state = restored
         reading = nil
         processedOffsets = positions

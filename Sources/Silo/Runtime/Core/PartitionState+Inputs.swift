@@ -13,12 +13,14 @@ extension PartitionState {
     ///
     /// - Parameters:
     ///   - partition: The partition number, for error messages.
+    ///   - lane: The name of the tenant whose lane resumes, or `nil` for the shared offsets.
     ///   - watermarks: The start and end offsets of each input topic.
     ///   - acceptsGaps: Whether to skip records that were deleted before they were read.
     ///   - overrides: Offsets that replace the recorded ones, because an operator has accepted a loss.
     /// - Throws: ``OrchestraError`` with `badConfiguration` if the progress record contradicts the topics.
     package func inputOffsets(
-        of partition: Int32, watermarks: [String: (low: Int64, high: Int64)], acceptsGaps: Bool = false,
+        of partition: Int32, lane: String? = nil, watermarks: [String: (low: Int64, high: Int64)],
+        acceptsGaps: Bool = false,
         overrides: [String: Int64] = [:]
     ) throws(OrchestraError) -> [String: Int64] {
         guard let progress else {
@@ -30,9 +32,10 @@ extension PartitionState {
             return watermarks.mapValues(\.low).merging(overrides) { _, override in override }
         }
         // Keep the offsets of topics that are no longer handled, in case they are handled again.
-        var starts = progress.nextOffsets
+        let recorded = progress.offsets(ofLane: lane)
+        var starts = recorded
         for (topic, range) in watermarks {
-            guard let next = overrides[topic] ?? progress.nextOffsets[topic] else {
+            guard let next = overrides[topic] ?? recorded[topic] else {
                 starts[topic] = range.low
                 continue
             }

@@ -282,8 +282,11 @@ package struct PartitionState: Sendable {
     ///   - bytes: The size to reach.
     ///   - pinned: The grains that must stay, because the store lacks their changes or they are being loaded.
     ///   - recent: The grains that are evicted last.
+    ///   - reminded: The grains whose due reminders wait in a lane, which loads them again when it fires those.
     ///   - now: The partition's time. A grain with work that is due stays.
-    package mutating func evict(downTo bytes: Int, pinned: Set<GrainID>, recent: Set<GrainID>, at now: Timestamp) {
+    package mutating func evict(
+        downTo bytes: Int, pinned: Set<GrainID>, recent: Set<GrainID>, reminded: Set<GrainID>, at now: Timestamp
+    ) {
         var pinned = pinned
         for entry in timers.unordered {
             switch entry.subject {
@@ -297,13 +300,13 @@ package struct PartitionState: Sendable {
         _ = candidates.partition(by: recent.contains)
         for grain in candidates {
             guard residentBytes > bytes else { break }
-            evict(grain)
+            evict(grain, isReminded: reminded.contains(grain))
         }
         // An entry of an evicted grain would become a duplicate when the grain is loaded again.
         timers = Heap(timers.unordered.filter { if case .timer = $0.subject { isCurrent($0) } else { true } })
     }
 
-    private mutating func evict(_ grain: GrainID) {
+    private mutating func evict(_ grain: GrainID, isReminded: Bool) {
         // The lists of an unreadable grain are unknown, so they cannot be evicted with it.
         guard case .readable(let record) = grains[grain] else { return }
         let bytes = grainBytes + lists.bytes
@@ -313,7 +316,9 @@ package struct PartitionState: Sendable {
         for list in record.lists { lists.remove(ListID(grain: grain, name: list.name, life: list.life)) }
         stored?.add(count: 1, bytes: bytes - grainBytes - lists.bytes, of: grain)
         stored?.filter.insert(grain)
-        guard knownTypes.contains(grain.type), let due = record.timers.lazy.map(\.dueAt).min() else { return }
+        guard !isReminded, knownTypes.contains(grain.type), let due = record.timers.lazy.map(\.dueAt).min() else {
+            return
+        }
         let cursor = [stored?.timerCursor, TimerCursor(due: due)].compactMap(\.self).min()
         stored?.timerCursor = cursor
     }

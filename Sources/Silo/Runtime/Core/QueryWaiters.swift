@@ -47,7 +47,7 @@ package struct QueryWaiters: Sendable {
 
     /// Removes and returns the queries that a commit of these grains, or the new positions, may satisfy.
     package mutating func removeReady(
-        committed: some Sequence<GrainID>, processedOffsets: [String: Int64]
+        committed: some Sequence<GrainID>, processedOffsets: (GrainID) -> [String: Int64]
     ) -> [QueryWait] {
         var ready: [QueryWait] = []
         if !forCommit.isEmpty {
@@ -57,7 +57,8 @@ package struct QueryWaiters: Sendable {
         }
         if !forPositions.isEmpty {
             let place = forPositions.partition { waiter in
-                waiter.positions.allSatisfy { processedOffsets[$0.key, default: 0] >= $0.value }
+                let offsets = processedOffsets(waiter.wait.grain)
+                return waiter.positions.allSatisfy { offsets[$0.key, default: 0] >= $0.value }
             }
             ready += forPositions[place...].map(\.wait)
             forPositions.removeSubrange(place...)

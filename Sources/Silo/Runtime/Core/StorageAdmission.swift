@@ -46,7 +46,8 @@ package struct StorageAdmission: Sendable {
                     for: tenant, used: used + reserved[tenant], quota: quota)
             }
         }
-        for case .record(let record) in batch.events where record.key?.first == UInt8(ascii: "~") {
+        for case .record(let record) in batch.events
+        where record.key?.first == UInt8(ascii: "~") && !batch.skips(record) {
             admit(String(decoding: record.key ?? [], as: UTF8.self), size: record.value?.count ?? 0)
         }
         for call in batch.calls { admit(call.request.grain.key, size: call.size, call: call) }

@@ -58,7 +58,7 @@ package enum TurnVerdict: Sendable {
     case done(outgoing: [OutgoingRecord], reply: Bytes?)
     /// The command is a retry. It receives the recorded reply and does not run again.
     case repeated(reply: Bytes)
-    /// The reminder was cancelled or its grain is unreadable, so no turn ran.
+    /// No turn ran, because the reminder was cancelled, its grain is unreadable, or the command's caller has left.
     case skipped
     /// The command failed. Its caller receives the error, and nothing changed.
     case rejected(OrchestraError)

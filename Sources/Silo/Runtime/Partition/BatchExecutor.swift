@@ -11,6 +11,8 @@ struct BatchExecutor: Sendable {
     enum Outcome {
         case done(Result<BatchOutput, any Error>)
         case blocked([GrainJob])
+        /// The turns of some tenants are slow, and continue in the background.
+        case split(TenantTurns.Progress)
         /// No turn has run, because decoding the record at this index needs the registry, which is unreachable.
         case undecoded(Int)
         /// No turn has run, because these grains must first be loaded from the local store.
@@ -19,7 +21,7 @@ struct BatchExecutor: Sendable {
 
     let context: PartitionContext
     let logger: Logger
-    let turns: TurnExecutor
+    let turns: TenantTurns
 
     func run(_ batch: Batch, basis: Partition.Basis, admission: StorageAdmission) async
         -> Outcome
@@ -29,7 +31,7 @@ struct BatchExecutor: Sendable {
         prepared.isRejected = batch.rejection != nil
         let catalog = context.catalog
         let origin = context.origin
-        for case (let index, .record(let record)) in batch.events.enumerated() {
+        for case (let index, .record(let record)) in batch.events.enumerated() where !batch.skips(record) {
             do throws(OrchestraError) {
                 let disposition =
                     if let known = catalog.knownDisposition(of: record, at: origin) { known } else {
@@ -42,20 +44,30 @@ struct BatchExecutor: Sendable {
             }
         }
         prepared.addCallsAndTimers(of: batch)
-        let missing = basis.missingGrains(of: prepared)
+        // The grains of finished jobs may have been evicted while their turns ran in the background.
+        let missing =
+            if let jobs = batch.finishedJobs {
+                basis.missingGrains(among: jobs.lazy.map(\.grain))
+            } else {
+                basis.missingGrains(among: prepared.inputs.lazy.map(\.grain))
+            }
         guard missing.isEmpty else { return .notResident(missing) }
         basis.advance(to: context.clocks.wall())
-        var calls = TurnCalls(handler: context.calls, now: context.clocks.monotonic)
-        calls.isPoisonMessage = batch.poisonError != nil
-        calls.quota = admission.decisions
-        calls.rejection = batch.rejection
         let empty = basis.output(of: batch)
         let consumed = batch.recordCount + (batch.commitsPositions ? 1 : 0)
-        return await turns.run(basis.jobs(for: prepared, catalog, calls: calls)) { [prepared] jobs in
+        let conclude = { @Sendable [prepared] (jobs: [GrainJob]) -> Outcome in
             if jobs.indices.contains(where: { jobs[$0].blocked != nil }) { return .blocked(jobs) }
             var output = empty
             return .done(
                 Result { try output.assemble(jobs, prepared, consumed: consumed, origin: origin) }.map { output })
+        }
+        if let jobs = batch.finishedJobs { return conclude(jobs) }
+        var calls = TurnCalls(handler: context.calls, now: context.clocks.monotonic)
+        calls.isPoisonMessage = batch.poisonError != nil
+        calls.quota = admission.decisions
+        calls.rejection = batch.rejection
+        return await turns.run(basis.jobs(for: prepared, catalog, calls: calls), patience: basis.patience) { progress in
+            progress.slowTenants.isEmpty ? conclude(progress.finishedJobs) : .split(progress)
         }
     }
 }

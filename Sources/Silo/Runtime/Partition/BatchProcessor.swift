@@ -12,30 +12,48 @@ final class BatchProcessor: PartitionComponent {
     let host: PartitionHost
     private let storage: PartitionStorage
     private let batches: BatchExecutor
-    /// Whether turns are running, and so can time out.
-    private(set) var runsTurns = false
+    /// Whether a batch is waiting for its turns.
+    private var awaitsTurns = false
 
     init(host: PartitionHost, storage: PartitionStorage) {
         self.storage = storage
         let context = host.context
         let limits = host.context.origin.limits
-        let turns = TurnExecutor(
-            turnTime: limits.turnTime, concurrency: limits.maximumConcurrentTurns, clocks: context.clocks,
-            executor: context.taskExecutor)
+        let turns = TenantTurns(clocks: context.clocks) { tenant in
+            TurnExecutor(
+                for: tenant, turnTime: limits.turnTime, concurrency: limits.maximumConcurrentTurns,
+                clocks: context.clocks, executor: context.taskExecutor)
+        }
         self.host = host
         batches = BatchExecutor(context: context, logger: host.logger, turns: turns)
     }
 
+    /// Whether turns are running, and so need ticks.
+    var runsTurns: Bool { awaitsTurns || batches.turns.hasBackgroundJobs }
+
     var abandonedTurnCount: Int { batches.turns.abandonedCount }
 
-    /// Abandons the turns that have exceeded their time limit.
-    func abandonOverdueTurns(at instant: ContinuousClock.Instant) {
+    /// Abandons overdue turns, splits a batch that has waited too long, and collects the finished turns of lanes.
+    func tick(at instant: ContinuousClock.Instant) {
         for grain in batches.turns.abandonOverdueTurns(at: instant) {
             context.metrics.abandonedTurns.increment()
             logger.error(
                 "A turn took too long and was abandoned",
                 metadata: ["grain": "\(grain)", "stillRunning": "\(batches.turns.abandonedCount)"])
         }
+        batches.turns.leaveSlowTenantsBehind(at: instant)
+        for tenant in partition.lanes.runningTenants {
+            guard let jobs = batches.turns.takeFinishedJobs(of: tenant) else { continue }
+            partition.finishTurns(of: tenant, jobs: jobs)
+            host.work.notify()
+        }
+        batches.turns.removeIdleExecutors()
+    }
+
+    /// Stops the turns of all lanes, because the partition is no longer served.
+    func discardBackgroundTurns() {
+        batches.turns.discardBackgroundJobs()
+        host.reservedInLanes = [:]
     }
 
     /// Runs a batch and commits it.
@@ -64,6 +82,7 @@ final class BatchProcessor: PartitionComponent {
         }
         let epoch = epoch
         host.reserved = TenantUsage()
+        if case .lane(let tenant) = batch.source { host.reservedInLanes[tenant] = nil }
         let admission = StorageAdmission(batch, limits: partition.limits) { siloUsage(of: $0) }
         host.reserved = admission.reserved
         defer { host.reserved = TenantUsage() }
@@ -80,6 +99,14 @@ final class BatchProcessor: PartitionComponent {
         case .done(.success(let output)): return await commit(output, batch: batch, producer: producer, epoch: epoch)
         // Every record type is registered before a partition is served, so only a bug in Orchestra leads here.
         case .done(.failure(let error)): return .closed("The batch cannot be encoded: \(error)")
+        case .split(let progress):
+            for tenant in progress.slowTenants {
+                host.reservedInLanes[tenant] = admission.reserved[tenant]
+                logger.debug("The turns of a tenant continue in its lane", metadata: ["tenant": "\(tenant.name)"])
+            }
+            context.metrics.splitBatches.increment()
+            partition.split(batch, leavingBehind: progress.slowTenants, finishedJobs: progress.finishedJobs)
+            return nil
         case .blocked(let jobs):
             wait(batch, for: jobs)
             return nil
@@ -176,14 +203,14 @@ final class BatchProcessor: PartitionComponent {
     @inline(never) private func runTurns(of batch: Batch, _ admission: StorageAdmission) async -> BatchExecutor.Outcome
     {
         let start = now
-        let basis = partition.basis(at: start)
-        runsTurns = true
+        let basis = partition.basis(for: batch, at: start)
+        awaitsTurns = true
         defer {
-            runsTurns = false
+            awaitsTurns = false
             context.metrics.turnTime.recordNanoseconds((context.clocks.monotonic() - start.instant).nanoseconds)
         }
         requestTick()
-        if batch.fits(in: PartitionHost.smallSize) {
+        if batch.finishedJobs == nil, batch.fits(in: PartitionHost.smallSize) {
             return await batches.run(batch, basis: basis, admission: admission)
         }
         return await executor.offload { [batches] in await batches.run(batch, basis: basis, admission: admission) }

@@ -44,7 +44,7 @@ final class DurableGrainCalls: PartitionComponent {
     /// Answers ``CheckAdmission``.
     ///
     /// - Throws: ``OrchestraError`` with `quotaExceeded` if the requested size exceeds the tenant's remaining storage
-    ///   quota.
+    ///   quota, or if the tenant's earlier records have been waiting for too long.
     private func checkAdmission(_ request: GrainCallRequest) throws(OrchestraError) -> GrainCallReply {
         try AccessGate.checkTenant(of: request.grain, .query(request.method), request.caller)
         let size = try MessageCoding.decode(CheckAdmission.self, from: request.payload).size
@@ -53,6 +53,11 @@ final class DurableGrainCalls: PartitionComponent {
         let quota = partition.limits.storageQuota(of: tenant)
         guard tenant == .none || size <= quota - used else {
             throw StorageAdmission.refusal(for: tenant, used: used, quota: quota)
+        }
+        guard !partition.isFarBehind(tenant, at: context.clocks.wall()) else {
+            throw OrchestraError(
+                .quotaExceeded, "The tenant \"\(tenant.name)\" starts workflows faster than the cluster can run them.",
+                nextStep: "Try again when its earlier workflows have started.")
         }
         return GrainCallReply(version: 0, payload: try MessageCoding.encode(NoReply()))
     }

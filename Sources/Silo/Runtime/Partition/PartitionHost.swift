@@ -17,10 +17,14 @@ final class PartitionHost {
     var partition: Partition
     /// The storage that the running batch has reserved for its tenants.
     var reserved = TenantUsage()
+    /// The storage that the batches in the background have reserved.
+    var reservedInLanes: [Tenant: Int] = [:]
     /// The number of partitions that share the silo's cache.
     var servedPartitionCount = 1
     /// Wakes the serving loop.
     let work = AsyncNotification()
+    /// Wakes the ``LaneReader`` when a lane may need records that it has missed.
+    let laneDemand = AsyncNotification()
     /// Wakes the changelog follower when this silo is assigned the partition, or when a check of its progress is due.
     let assignment = AsyncNotification()
 
@@ -29,6 +33,11 @@ final class PartitionHost {
         self.context = context
         self.logger = logger
         partition = Partition(number, knownTypes: Set(context.catalog.kinds.keys), limits: context.origin.limits)
+    }
+
+    /// Returns the bytes that a tenant has stored or reserved in this partition.
+    func usage(of tenant: Tenant) -> Int {
+        partition.state.usage(of: tenant) + reserved[tenant] + reservedInLanes[tenant, default: 0]
     }
 }
 
@@ -64,7 +73,7 @@ extension PartitionComponent {
 
     /// Returns the bytes that a tenant has stored or reserved on the whole silo, standbys included.
     func siloUsage(of tenant: Tenant) -> Int {
-        context.tenantUsage?(tenant) ?? partition.state.usage(of: tenant) + host.reserved[tenant]
+        context.tenantUsage?(tenant) ?? host.usage(of: tenant)
     }
 
     func deadline(

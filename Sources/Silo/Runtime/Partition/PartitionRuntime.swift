@@ -59,7 +59,7 @@ actor PartitionRuntime: SiloActor {
     var abandonedTurnCount: Int { batches.abandonedTurnCount }
 
     /// Returns the bytes that a tenant has stored or reserved in this partition.
-    func usage(of tenant: Tenant) -> Int { partition.state.usage(of: tenant) + host.reserved[tenant] }
+    func usage(of tenant: Tenant) -> Int { host.usage(of: tenant) }
 
     /// The partition's lifecycle state.
     var lifecycleState: PartitionLifecycle.State { partition.lifecycle.state }
@@ -245,6 +245,7 @@ actor PartitionRuntime: SiloActor {
         logger.debug("Serving")
         let event = await withTaskGroup(of: Void.self) { group in
             group.addTask { await self.pump(inputs) }
+            group.addTask { await self.readForLanes() }
             let event = await loop(producer)
             group.cancelAll()
             return event
@@ -255,19 +256,14 @@ actor PartitionRuntime: SiloActor {
 
     /// Moves records from the input stream to the serving loop while the partition has capacity.
     private func pump(_ inputs: any RecordSource) async {
-        let limits = context.origin.limits
-        var pageSize = limits.maximumBatchRecords
+        var pages = InputPages(inputs, limits: context.origin.limits)
         while !Task.isCancelled {
             guard partition.hasCapacity else {
                 await capacity.wait()
                 continue
             }
             do {
-                let events = try await inputs.next(maximumRecords: pageSize)
-                let bytes = events.reduce(0) { $0 + $1.size }
-                // Size the next page to fit into one batch, assuming that records keep this average size.
-                let average = max(bytes / max(events.count, 1), 1)
-                pageSize = min(max(limits.maximumBatchBytes / average, 1), limits.maximumBatchRecords)
+                let events = try await pages.next()
                 partition.enqueue(events)
             } catch let error {
                 guard !Task.isCancelled else { return }
@@ -279,6 +275,8 @@ actor PartitionRuntime: SiloActor {
         }
     }
 
+    private func readForLanes() async { await LaneReader(host: host).run() }
+
     private func loop(_ producer: any TransactionSink) async -> PartitionLifecycle.Event {
         defer { producer.announce(isBusy: false) }
         while true {
@@ -286,6 +284,7 @@ actor PartitionRuntime: SiloActor {
             do { try await storage.prepareBatch() } catch { return .failed(error) }
             let next = partition.next(at: now)
             capacity.notify()
+            if !partition.lanes.isEmpty { host.laneDemand.notify() }
             switch next {
             case .wait:
                 producer.announce(isBusy: false)
@@ -309,7 +308,7 @@ actor PartitionRuntime: SiloActor {
     ///   current time, which requests the very next tick.
     @discardableResult
     func tick(at instant: ContinuousClock.Instant, _ silo: SiloUsage) -> ContinuousClock.Instant? {
-        batches.abandonOverdueTurns(at: instant)
+        batches.tick(at: instant)
         let now = Now(instant: instant, wall: context.clocks.wall())
         let isOverBudget =
             silo.stateBytes > partition.limits.maximumSiloStateBytes
@@ -367,6 +366,7 @@ actor PartitionRuntime: SiloActor {
     var isStopping: Bool { partition.isStopping || Task.isCancelled }
 
     private func endService(_ event: PartitionLifecycle.Event) {
+        batches.discardBackgroundTurns()
         partition.endService().send()
         if case .failed(let error) = event {
             logger.log(

@@ -257,23 +257,38 @@ final class PartitionTakeover: PartitionComponent {
         let records = partition.reading?.count ?? 0
         try await follower.storage.finishRestore()
         var restored = partition.takeState()
+        let shared = try resume(lane: nil, of: restored, manifest, watermarks: watermarks)
+        var lanes: [String: [String: Int64]] = [:]
+        for (name, _) in restored.progress?.laneOffsets ?? [:] {
+            lanes[name] = try resume(lane: name, of: restored, manifest, watermarks: watermarks).offsets
+        }
+        restored.inputResets = shared.resets
+        await restored.change(beside: executor) { $0.finishRestore() }
+        partition.install(restored, at: shared.offsets, lanePositions: lanes, ends: watermarks.mapValues(\.high))
+        return records
+    }
+
+    /// Returns the offsets at which a lane resumes, or the shared offsets if `lane` is `nil`, and the offset resets
+    /// that they reflect.
+    private func resume(
+        lane: String?, of restored: PartitionState, _ manifest: ClusterManifest,
+        watermarks: [String: (low: Int64, high: Int64)]
+    ) throws -> (offsets: [String: Int64], resets: [String: Int64]) {
+        let recorded = restored.progress?.offsets(ofLane: lane)
         let resumed = manifest.resume(
-            partition: number, offsets: restored.progress?.nextOffsets, resets: restored.progress?.inputResets ?? [:],
+            partition: number, offsets: recorded, resets: restored.progress?.inputResets ?? [:],
             starts: watermarks.mapValues(\.low))
-        restored.inputResets = resumed.resets
         let starts = try restored.inputOffsets(
-            of: number, watermarks: watermarks, acceptsGaps: context.acceptsInputGaps, overrides: resumed.offsets)
-        for (topic, next) in restored.progress?.nextOffsets ?? [:] {
+            of: number, lane: lane, watermarks: watermarks, acceptsGaps: context.acceptsInputGaps,
+            overrides: resumed.offsets)
+        for (topic, next) in recorded ?? [:] {
             guard let start = starts[topic], start > next else { continue }
             logger.warning(
                 "Skipping offsets that were deleted before they were read",
                 metadata: ["topic": "\(topic)", "from": "\(next)", "to": "\(start - 1)"])
         }
-        await restored.change(beside: executor) { $0.finishRestore() }
-        partition.install(restored, at: starts, ends: watermarks.mapValues(\.high))
-        return records
+        return (starts, resumed.resets)
     }
-
 }
 
 extension PartitionState {

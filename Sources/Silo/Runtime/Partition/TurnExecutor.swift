@@ -3,7 +3,7 @@ import OrchestraCore
 import OrchestraGrains
 import Synchronization
 
-/// Runs the jobs of a batch.
+/// Runs the jobs that one tenant has in a batch, on that tenant's threads.
 ///
 /// Synchronous handlers run one after another in a single task. The others run concurrently in a bounded number of
 /// tasks. No handler runs on the silo's executor, because a handler may block. That is why this class needs a lock.
@@ -55,13 +55,16 @@ final class TurnExecutor: Sendable {
     }
 
     private let state = Mutex(State())
+    private let tenant: Tenant
     private let turnTime: Duration
     private let concurrency: Int
     private let clocks: Clocks
     private let executor: (any TaskExecutor)?
 
-    /// Creates an executor that runs turns on `executor`. If that is `nil`, Swift chooses where they run.
-    init(turnTime: Duration, concurrency: Int, clocks: Clocks, executor: (any TaskExecutor)? = nil) {
+    /// Creates an executor that runs turns on `executor`. If that is `nil`, it chooses their threads itself.
+    init(for tenant: Tenant, turnTime: Duration, concurrency: Int, clocks: Clocks, executor: (any TaskExecutor)? = nil)
+    {
+        self.tenant = tenant
         self.turnTime = turnTime
         self.concurrency = concurrency
         self.clocks = clocks
@@ -71,35 +74,48 @@ final class TurnExecutor: Sendable {
     /// The number of abandoned turns whose tasks are still running.
     var abandonedCount: Int { state.withLock { $0.abandoned } }
 
-    /// Runs the jobs to completion. Calls must not overlap.
+    /// Whether the executor has neither jobs nor abandoned turns.
+    var isIdle: Bool { state.withLock { $0.waiter == nil && $0.abandoned == 0 } }
+
+    /// Starts at least one job. The previous jobs must have finished or been cancelled.
     ///
-    /// `conclude` computes the result from the finished jobs, on the thread that finished the last one.
-    func run<Outcome: Sendable>(
-        _ jobs: consuming [GrainJob], conclude: @escaping @Sendable ([GrainJob]) -> Outcome
-    ) async -> Outcome {
-        guard !jobs.isEmpty else { return conclude([]) }
+    /// `completion` receives the finished jobs, on the thread that has finished the last one.
+    func start(_ jobs: consuming [GrainJob], completion: @escaping @Sendable ([GrainJob]) -> Void) {
         // The array is moved instead of shared, because the first mutation would otherwise copy all jobs.
         var jobs = jobs
-        let executor = executor ?? TurnExecutor.preferredExecutor(for: jobs)
-        return await withCheckedContinuation { continuation in
-            state.withLock { state in
-                precondition(state.waiter == nil, "Two batches of one partition must not run concurrently.")
-                state.jobs = jobs
-                jobs = []
-                state.executor = executor
-                state.slots = Array(repeating: Slot(), count: state.jobs.count)
-                state.queue = Deque(state.jobs.indices)
-                state.own = []
-                state.ownRunning = 0
-                state.remaining = state.jobs.count
-                state.waiter = { continuation.resume(returning: conclude($0)) }
-                guard state.jobs.count == 1, state.jobs[0].inputs.count == 1 else { return startQueue(&state) }
-                // A single turn needs only one task, whether or not it suspends.
-                state.queue = []
-                state.own = [0]
-                state.slots[0].runsInQueue = false
-                startOwn(&state)
+        let executor = executor ?? preferredExecutor(for: jobs) ?? TenantExecutor.ifNeeded(for: tenant)
+        state.withLock { state in
+            precondition(state.waiter == nil, "Two batches of one tenant and partition must not run concurrently.")
+            state.jobs = jobs
+            jobs = []
+            state.executor = executor
+            state.slots = Array(repeating: Slot(), count: state.jobs.count)
+            state.queue = Deque(state.jobs.indices)
+            state.own = []
+            state.ownRunning = 0
+            state.remaining = state.jobs.count
+            state.waiter = completion
+            guard state.jobs.count == 1, state.jobs[0].inputs.count == 1 else { return startQueue(&state) }
+            // A single turn needs only one task, whether or not it suspends.
+            state.queue = []
+            state.own = [0]
+            state.slots[0].runsInQueue = false
+            startOwn(&state)
+        }
+    }
+
+    /// Abandons all jobs. Their completion is not called.
+    func cancel() {
+        state.withLock { state in
+            for task in state.tasks.values where !task.isCancelled {
+                task.cancel()
+                state.abandoned += 1
             }
+            state.waiter = nil
+            state.jobs = []
+            state.slots = []
+            state.queue = []
+            state.own = []
         }
     }
 
@@ -107,12 +123,12 @@ final class TurnExecutor: Sendable {
     /// batch gains more from using all cores.
     private static let maximumOnPreferredExecutor = 64
 
-    private static func preferredExecutor(for jobs: [GrainJob]) -> (any TaskExecutor)? {
-        guard jobs.count <= maximumOnPreferredExecutor,
+    private func preferredExecutor(for jobs: [GrainJob]) -> (any TaskExecutor)? {
+        guard jobs.count <= TurnExecutor.maximumOnPreferredExecutor,
             let executor = jobs[0].kind.environment.options.preferredExecutor,
             jobs.indices.allSatisfy({ jobs[$0].grain.type == jobs[0].grain.type })
         else { return nil }
-        return executor
+        return executor(tenant)
     }
 
     /// Abandons the turns that have exceeded their time limit. It is called on every tick while turns are running.

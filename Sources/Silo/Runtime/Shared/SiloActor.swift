@@ -29,7 +29,7 @@ extension SerialExecutor {
     @concurrent func offload<Value: Sendable, Failure>(
         for tenant: Tenant = .none, _ work: @Sendable () async throws(Failure) -> Value
     ) async throws(Failure) -> Value {
-        let threads: any TaskExecutor = tenant == .none ? globalConcurrentExecutor : TenantExecutor(tenant)
+        let threads: any TaskExecutor = TenantExecutor.ifNeeded(for: tenant) ?? globalConcurrentExecutor
         defer { withExtendedLifetime(threads) {} }
         return try await withTaskExecutorPreference(forTasks == nil ? nil : threads) {
             () async throws(Failure) in try await work()

@@ -2,6 +2,7 @@ import Logging
 import OrchestraCore
 import OrchestraGrains
 package import OrchestraKafka
+import Synchronization
 
 /// A transactional producer; see `Kafka.TransactionalProducer` for the meaning of the errors.
 package protocol TransactionSink: Sendable {
@@ -57,6 +58,8 @@ package protocol SiloLog: Sendable {
     func openChangelog(of partition: Int32, at offset: Int64) async throws(KafkaError) -> any RecordSource
     /// Reads input topics from the given offsets.
     func openInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource
+    /// Reads input topics from the given offsets, although ``openInputs(at:)`` is reading the same partitions.
+    func reopenInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource
     /// Returns the first offset and the end offset of a partition.
     func watermarks(of place: TopicPartition) async throws(KafkaError) -> (low: Int64, high: Int64)
     func close() async
@@ -68,6 +71,7 @@ struct KafkaSiloLog: SiloLog {
     private let logger: Logger
     private let admin: Admin
     private let inputs: PartitionConsumer
+    private let missedInputs = LazyConsumer()
     private let changelogs: PartitionConsumer
     private let heartbeats: PartitionConsumer
     private let groupOffsets: GroupOffsetWriter
@@ -128,6 +132,10 @@ struct KafkaSiloLog: SiloLog {
         try await inputs.open(offsets.mapValues { .offset($0) })
     }
 
+    func reopenInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource {
+        try await missedInputs.consumer(configuration.kafka, logger: logger).open(offsets.mapValues { .offset($0) })
+    }
+
     func watermarks(of place: TopicPartition) async throws(KafkaError) -> (low: Int64, high: Int64) {
         try await admin.watermarks(of: place, timeout: .seconds(10))
     }
@@ -136,7 +144,24 @@ struct KafkaSiloLog: SiloLog {
         await groupOffsets.close()
         await heartbeats.close()
         await inputs.close()
+        await missedInputs.close()
         await changelogs.close()
         await admin.close()
     }
+}
+
+/// A consumer that is created when it is first needed, because most silos never need its threads and connections.
+private final class LazyConsumer: Sendable {
+    private let created = Mutex<PartitionConsumer?>(nil)
+
+    func consumer(_ configuration: KafkaConfiguration, logger: Logger) throws(KafkaError) -> PartitionConsumer {
+        try created.withLock { created throws(KafkaError) in
+            if let created { return created }
+            let consumer = try PartitionConsumer(configuration, isolation: .readCommitted, logger: logger)
+            created = consumer
+            return consumer
+        }
+    }
+
+    func close() async { await created.withLock { $0 }?.close() }
 }

@@ -6,6 +6,7 @@ struct SiloMetrics: Sendable {
     let turns = Counter(label: "orchestra_silo_turns_total")
     let turnFailures = Counter(label: "orchestra_silo_turn_failures_total")
     let abandonedTurns = Counter(label: "orchestra_silo_turns_abandoned_total")
+    let splitBatches = Counter(label: "orchestra_silo_batches_split_total")
     let deadLetters = Counter(label: "orchestra_silo_dead_letters_total")
     let aborts = Counter(label: "orchestra_silo_transaction_aborts_total")
     let collectedGrains = Counter(label: "orchestra_silo_idle_grains_collected_total")

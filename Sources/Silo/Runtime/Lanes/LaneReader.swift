@@ -1,0 +1,48 @@
+import OrchestraCore
+import OrchestraKafka
+
+/// Reads the input topics a second time, for the records that lanes had no room for.
+final class LaneReader: PartitionComponent {
+    let host: PartitionHost
+
+    init(host: PartitionHost) {
+        self.host = host
+    }
+
+    /// Serves one lane after another until the task is cancelled or a read fails.
+    func run() async {
+        while !Task.isCancelled {
+            guard let read = partition.nextLaneRead() else {
+                await host.laneDemand.wait()
+                continue
+            }
+            do throws(KafkaError) {
+                try await perform(read)
+            } catch {
+                guard !Task.isCancelled else { return }
+                partition.inputError = error
+                host.work.notify()
+                return
+            }
+        }
+    }
+
+    private func perform(_ start: LaneRead) async throws(KafkaError) {
+        var read = start
+        let offsets = Dictionary(uniqueKeysWithValues: read.positions.map { (place(in: $0.key), $0.value) })
+        let source = try await context.log.reopenInputs(at: offsets)
+        var pages = InputPages(source, limits: partition.limits)
+        do throws(KafkaError) {
+            var needsMore = true
+            while needsMore {
+                let events = try await pages.next()
+                needsMore = partition.advance(&read, with: events)
+                host.work.notify()
+            }
+        } catch {
+            await source.close()
+            throw error
+        }
+        await source.close()
+    }
+}

@@ -1,0 +1,146 @@
+import DequeModule
+import OrchestraCore
+import OrchestraGrains
+import OrchestraKafka
+
+/// The lanes of a partition, which keep the slow turns of one tenant from delaying the others.
+///
+/// A batch commits when all its turns have ended, and records are processed in the order of their offsets. Without
+/// lanes, a tenant with slow turns would therefore stop the whole partition.
+///
+/// 1. If a tenant's turns have not ended after ``patience``, all its inputs leave the batch. Their turns continue in
+///    the background, and the rest of the batch commits.
+/// 2. The tenant now has a ``TenantLane``. Shared batches skip its inputs, so nothing else changes its grains.
+/// 3. When the turns have ended, their batch commits by itself. The lane then forms its next batch. Lanes and shared
+///    batches take turns.
+/// 4. When the lane has caught up with the shared offsets, it is closed.
+///
+/// Every commit records the offsets of all lanes. A record has been processed if it is before the offset of its
+/// tenant's lane, or, if the tenant has no lane, before the shared offset. Each record is therefore still processed
+/// exactly once, and the records of one tenant in one topic keep their order.
+///
+/// Grains without a tenant never get a lane.
+struct TenantLanes: Sendable {
+    /// The time for which a batch waits for the turns of a tenant.
+    static let patience = Duration.milliseconds(200)
+
+    private var lanes: [Tenant: TenantLane] = [:]
+    /// The tenants, in the order in which their lanes may form a batch.
+    private var batchOrder: Deque<Tenant> = []
+    /// The tenants, in the order in which their lanes may read missed records.
+    private var readOrder: Deque<Tenant> = []
+
+    var isEmpty: Bool { lanes.isEmpty }
+    var tenants: Set<Tenant> { Set(lanes.keys) }
+    /// Whether an input of a lane may have crashed previous owners.
+    var hasSuspects: Bool { lanes.values.contains { $0.isolatedInputCount > 0 } }
+    /// The tenants whose turns run in the background.
+    var runningTenants: [Tenant] { batchOrder.filter { if case .running = lanes[$0]?.turns { true } else { false } } }
+
+    subscript(tenant: Tenant) -> TenantLane? { lanes[tenant] }
+
+    /// Adds a lane, unless its tenant has one.
+    mutating func open(_ lane: TenantLane) {
+        guard lanes[lane.tenant] == nil else { return }
+        lanes[lane.tenant] = lane
+        batchOrder.append(lane.tenant)
+        readOrder.append(lane.tenant)
+    }
+
+    /// Changes the lane of a tenant, if it has one.
+    mutating func update(_ tenant: Tenant, _ change: (inout TenantLane) -> Void) {
+        guard let index = lanes.index(forKey: tenant) else { return }
+        change(&lanes.values[index])
+    }
+
+    mutating func updateAll(_ change: (inout TenantLane) -> Void) {
+        for tenant in batchOrder { update(tenant, change) }
+    }
+
+    /// Closes the lanes that have caught up, and returns whether there were any.
+    mutating func closeFinished(at sharedOffsets: [String: Int64]) -> Bool {
+        let finished = Set(lanes.values.filter { $0.canClose(at: sharedOffsets) }.map(\.tenant))
+        for tenant in finished { lanes[tenant] = nil }
+        batchOrder.removeAll(where: finished.contains)
+        readOrder.removeAll(where: finished.contains)
+        return !finished.isEmpty
+    }
+
+    /// Returns the batch of the next lane for which `makeBatch` returns one.
+    mutating func nextBatch(_ makeBatch: (inout TenantLane) -> Batch?) -> Batch? {
+        for _ in batchOrder.indices {
+            let tenant = batchOrder.removeFirst()
+            batchOrder.append(tenant)
+            var batch: Batch?
+            update(tenant) { batch = makeBatch(&$0) }
+            if let batch { return batch }
+        }
+        return nil
+    }
+
+    /// Returns the read for the next lane that needs records which it has missed.
+    mutating func nextRead(before sharedOffsets: [String: Int64]) -> LaneRead? {
+        for _ in readOrder.indices {
+            let tenant = readOrder.removeFirst()
+            readOrder.append(tenant)
+            guard let offsets = lanes[tenant]?.missedOffsets(before: sharedOffsets), !offsets.isEmpty else { continue }
+            return LaneRead(tenant: tenant, positions: offsets)
+        }
+        return nil
+    }
+
+    /// Moves the reminders of the tenants that have a lane into their lanes, and returns the other timers.
+    mutating func takeReminders(from timers: [TimerEntry]) -> [TimerEntry] {
+        guard !lanes.isEmpty else { return timers }
+        var others: [TimerEntry] = []
+        for timer in timers {
+            if lanes[timer.tenant] == nil {
+                others.append(timer)
+            } else {
+                lanes[timer.tenant]?.timers.append(timer)
+            }
+        }
+        return others
+    }
+
+    /// Returns the offsets of each lane after a batch, by the name of its tenant.
+    func offsets(after batch: Batch) -> [String: [String: Int64]] {
+        var offsets: [String: [String: Int64]] = [:]
+        for (tenant, lane) in lanes {
+            offsets[tenant.name] = lane.nextOffsets(after: batch.source == .lane(tenant) ? batch.events : [])
+        }
+        return offsets
+    }
+
+    /// The commands whose turns have started in the background.
+    var startedCalls: [PendingCall] { lanes.values.flatMap { $0.startedBatch?.calls ?? [] } }
+
+    /// The grains that have a due reminder in a lane.
+    var remindedGrains: Set<GrainID> {
+        let timers = lanes.values.flatMap { $0.timers + ($0.startedBatch?.timers ?? []) }
+        return Set(timers.compactMap(\.remindedGrain))
+    }
+}
+
+/// A second reading of the input topics, for the records that a lane has missed.
+struct LaneRead: Sendable {
+    /// The number of pages after which a read ends, so that other lanes get their turn.
+    private static let maximumPages = 256
+
+    let tenant: Tenant
+    /// The offset of the next event in each topic that is read.
+    private(set) var positions: [String: Int64]
+    private var pageCount = 0
+
+    init(tenant: Tenant, positions: [String: Int64]) {
+        self.tenant = tenant
+        self.positions = positions
+    }
+
+    var isExhausted: Bool { pageCount >= LaneRead.maximumPages }
+
+    mutating func advance(past events: [RecordStreamEvent]) {
+        pageCount += 1
+        for event in events { positions[event.topic] = max(event.nextOffset, positions[event.topic, default: 0]) }
+    }
+}

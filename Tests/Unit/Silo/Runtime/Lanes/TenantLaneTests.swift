@@ -1,0 +1,107 @@
+import OrchestraKafka
+import OrchestraRecords
+import OrchestraTestSupport
+import OrchestraTesting
+import Testing
+
+@testable import OrchestraCore
+@testable import OrchestraGrains
+@testable import OrchestraSilo
+
+/// Tests that a tenant whose turn does not end delays only its own grains.
+@Suite(.timeLimit(.minutes(5))) struct TenantLaneTests {
+    private func makeBench(log: MemoryLog = MemoryLog(), codec: MemoryCodec = MemoryCodec()) throws -> PartitionBench {
+        try PartitionBench(log: log, codec: codec, grains: [Counter.self, Sleeper.self]) { limits in
+            limits.turnTime = .seconds(600)
+            limits.maximumBatchRecords = 4
+        }
+    }
+
+    /// Starts a turn that lasts until ``Sleeper/wake(_:)``, and waits until its tenant has a lane.
+    private func stall(_ key: String, on bench: PartitionBench) async throws {
+        try bench.order("sleep", key: key)
+        try await eventually("the tenant has a lane") {
+            Sleeper.probe.count(of: "begun \(key)") == 1 && bench.runtime.withPartition { !$0.lanes.isEmpty }
+        }
+    }
+
+    private func waitForLanesToClose(on bench: PartitionBench) async throws {
+        try await bench.idle()
+        try await eventually("the lane has caught up") { bench.runtime.withPartition { $0.lanes.isEmpty } }
+    }
+
+    @Test func recordsCallsAndRemindersOvertakeASlowTenant() async throws {
+        try await makeBench().serve { bench in
+            try await stall("~slow~overtaken", on: bench)
+            // The lane has room for 16 of these records, so it must read the others again.
+            for _ in 0..<50 { try bench.order("add 1", key: "~slow~counter") }
+            async let reply = bench.grain("~slow~called").send(Add(amount: 1))
+            try bench.order("add 2", key: "~acme~counter")
+            try bench.order("ring 0", key: "~acme~counter")
+            _ = try await bench.grain("~acme~counter").send(Add(amount: 3))
+            try await eventually("the other tenant has run") { try await bench.total("~acme~counter") == 1_005 }
+            #expect(try await bench.total("~acme~missing") == 0)
+            #expect(bench.committed(try GrainID(type: Counter.type, key: "~slow~counter")) == nil)
+            // A query for a grain without state must wait for the records in the lane.
+            async let early = bench.total("~slow~counter")
+            try await eventually("the query waits") { bench.waitingQueries == 1 }
+            Sleeper.wake("~slow~overtaken")
+            let totals = try await [reply, early]
+            #expect(totals == [1, 50])
+            try await waitForLanesToClose(on: bench)
+        }
+    }
+
+    @Test func theNextOwnerContinuesALane() async throws {
+        let first = try makeBench()
+        try await first.serve { bench in
+            try await stall("~slow~handed-off", on: bench)
+            for _ in 0..<30 {
+                try bench.order("add 1", key: "~slow~counter")
+                try bench.order("add 1", key: "~acme~counter")
+            }
+            try await bench.idle()
+        }
+        Sleeper.wake("~slow~handed-off")
+        try await makeBench(log: first.log, codec: first.codec).serve { bench in
+            try await eventually("the turn runs again") { Sleeper.probe.count(of: "begun ~slow~handed-off") == 2 }
+            _ = try await bench.grain("~acme~counter").send(Add(amount: 1))
+            Sleeper.wake("~slow~handed-off")
+            try await waitForLanesToClose(on: bench)
+            #expect(try await [bench.total("~slow~counter"), bench.total("~acme~counter")] == [30, 31])
+        }
+    }
+
+    @Test func aTenantWhoseRecordsWaitForAMinuteCannotStartMore() async throws {
+        try await makeBench().serve { bench in
+            // The log gives its records the time 0.
+            bench.clock.turnBack(bench.clock.wall.duration(since: Timestamp(millisecondsSinceEpoch: 0)))
+            try await stall("~slow~refused", on: bench)
+            func admission(of key: String) async -> OrchestraError.Code? {
+                await code { _ = try await bench.grain(key).query(CheckAdmission(size: 1)) }
+            }
+            #expect(await admission(of: "~slow~new") == nil)
+            bench.clock.advance(.seconds(61))
+            #expect(await [admission(of: "~slow~new"), admission(of: "~acme~new")] == [.quotaExceeded, nil])
+            Sleeper.wake("~slow~refused")
+            try await waitForLanesToClose(on: bench)
+            #expect(await admission(of: "~slow~new") == nil)
+        }
+    }
+
+    /// Otherwise the reminder could time out a step whose result is among those records.
+    @Test func aReminderWaitsForEarlierRecords() throws {
+        func time(_ milliseconds: Int64) -> Timestamp { Timestamp(millisecondsSinceEpoch: milliseconds) }
+        var lane = TenantLane(Tenant(owning: "~slow~"), at: ["orders": 0], limits: GrainLimits())
+        let events = (0..<2).map { offset in
+            RecordStreamEvent.record(
+                ConsumedRecord(
+                    topicPartition: TopicPartition(topic: "orders", partition: 0), offset: offset,
+                    timestamp: time(10 + offset), key: Bytes("~slow~a".utf8), value: []))
+        }
+        #expect(lane.completeTime(after: [], before: ["orders": 2]) == time(.min), "the lane has missed records")
+        lane.read(events, from: ["orders": 0])
+        #expect(lane.completeTime(after: [events[0]], before: ["orders": 2]) == time(11))
+        #expect(lane.completeTime(after: events, before: ["orders": 2]) == time(.max))
+    }
+}
