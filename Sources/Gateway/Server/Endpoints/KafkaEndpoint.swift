@@ -209,24 +209,26 @@ struct KafkaEndpoint: Sendable {
     /// A reply is safe to replay out of order. The command's sender has no other way to get the result. The sender
     /// keeps waiting for the reply even after it has processed later records.
     private func isReply(_ record: ProducerRecord) async throws(OrchestraError) -> Bool {
-        do {
-            return try await codec.decode(GrainCommandRecord.self, from: record.value ?? []).kind != .command
-        } catch {
-            guard !error.isRetriable else { throw error.orchestraError }
-            return false
-        }
+        guard let command = try await decode(GrainCommandRecord.self, from: record) else { return false }
+        return command.kind != .command
     }
 
     /// Returns whether a record is a start event that has the identity of a user.
     private func isStartOfUser(_ record: ProducerRecord) async throws(OrchestraError) -> Bool {
-        let event: WorkflowStartEvent
+        guard let event = try await decode(WorkflowStartEvent.self, from: record) else { return false }
+        return try Caller(encoded: event.caller).isRestricted
+    }
+
+    /// Returns a record's value, or `nil` if it is not of the given type.
+    ///
+    /// - Throws: ``OrchestraError`` with `unavailable` if the schema registry is unreachable.
+    private func decode<Value: AvroRecord>(_ type: Value.Type, from record: ProducerRecord) async throws(OrchestraError) -> Value? {
         do {
-            event = try await codec.decode(WorkflowStartEvent.self, from: record.value ?? [])
+            return try await codec.decode(type, from: record.value ?? [])
         } catch {
             guard !error.isRetriable else { throw error.orchestraError }
-            return false
+            return nil
         }
-        return try Caller(encoded: event.caller).isRestricted
     }
 
     private static func orderedRecordProblem(_ letter: DeadLetter) -> Problem {

@@ -128,6 +128,12 @@ struct WorkflowAccess: Sendable {
     mutating func recordLateStart(by user: Caller) throws(OrchestraError) {
         // The owner's key may have been revoked because of the rights that it had.
         guard user.ownerID != ownerID else { return try transfer(to: user) }
+        try recordIntervention(by: user)
+    }
+
+    /// Records a user who has changed the course of the work. The user must not approve what follows, and if the user
+    /// is a guest, the work no longer reads private memory.
+    mutating func recordIntervention(by user: Caller) throws(OrchestraError) {
         try addRequester(user)
         try recordInput(from: user)
     }

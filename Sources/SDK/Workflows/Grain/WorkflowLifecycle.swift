@@ -242,8 +242,7 @@ extension WorkflowGrain {
     /// Records a user who ends a running child workflow. Its failure and the reason can steer what the parent does next.
     private mutating func recordInterference(_ turn: Turn) throws {
         guard workflow.parent != nil, turn.identity.authority == .user else { return }
-        try workflow.access.addRequester(turn.identity)
-        try workflow.access.recordInput(from: turn.identity)
+        try workflow.access.recordIntervention(by: turn.identity)
     }
 
     /// Finishes or restarts the workflow if its execution has ended.
@@ -310,9 +309,7 @@ extension WorkflowGrain {
         let inherited = try execution.steps.inherited.keptByReset(to: step, in: entries, startingAt: first)
         let decisions = PastDecision.all(
             in: entries, of: turn.key, logged: try turn.latestDecisions(), since: workflow.startedAt)
-        try workflow.access.addRequester(caller)
-        // The repeated steps could otherwise read the user's current memory for someone else.
-        try workflow.access.recordInput(from: caller)
+        try workflow.access.recordIntervention(by: caller)
         try replaceExecution(reason: "The parent workflow was reset.", &turn)
         workflow.reopen()
         turn.cancelReminder(WorkflowGrain.retentionReminder)
