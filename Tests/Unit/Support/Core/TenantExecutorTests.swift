@@ -11,10 +11,15 @@ import Testing
         let other = try #require(Tenant("other"))
         let release = DispatchSemaphore(value: 0)
         let jobCount = 1_000
+        let hasBlocked = OneShot<Void>()
         await withDiscardingTaskGroup { group in
             for _ in 0..<jobCount {
-                group.addTask(executorPreference: TenantExecutor(busy)) { Self.block(until: release) }
+                group.addTask(executorPreference: TenantExecutor(busy)) {
+hasBlocked.resolve(())
+Self.block(until: release)
+}
             }
+            await hasBlocked.value()
             let answer = await other.withOwnThreads { "ran" }
             #expect(answer == "ran")
             for _ in 0..<jobCount { release.signal() }
