@@ -67,6 +67,8 @@ package struct TurnCalls: Sendable {
     package var lists = ListStore()
     /// The grains of this batch whose tenants are over their storage quota.
     package var quota = QuotaDecisions()
+    /// The time that the tenants have used in this batch.
+    package let timeShares = BatchTimeShares()
 
     package init(handler: any GrainCallHandler, now: @escaping @Sendable () -> ContinuousClock.Instant) {
         self.handler = handler

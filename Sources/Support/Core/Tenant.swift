@@ -20,6 +20,9 @@ package struct Tenant: Sendable, Hashable, Codable {
         self.name = name
     }
 
+    /// Creates a tenant from the stored ``name`` of one.
+    package init(stored name: String) { self.name = name }
+
     /// Creates the tenant that owns a key.
     package init(owning key: String) {
         let bytes = key.utf8.dropFirst()

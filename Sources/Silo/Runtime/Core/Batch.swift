@@ -30,8 +30,16 @@ package struct Batch: Sendable {
     package var contentAborts = 0
     /// Whether to record the batch's only input as a suspect before running it, because it may crash this process.
     package var isSuspect = false
+    /// Whether the batch's only input may crash this process. Unlike ``isSuspect``, this stays set after it is recorded.
+    private(set) var isIsolated = false
 
     package init() {}
+
+    /// Marks the batch's only input as one that may crash this process.
+    mutating func isolate() {
+        isSuspect = true
+        isIsolated = true
+    }
 
     package var recordCount: Int { events.count { if case .record = $0 { true } else { false } } }
     package var inputCount: Int { recordCount + calls.count + timers.count }

@@ -80,7 +80,8 @@ package struct GrainJob: Sendable {
     package var grain: GrainID { constants.grain }
     package var kind: any DurableKind { constants.kind }
     private var committed: GrainStateRecord? { constants.committed }
-    private var now: Timestamp { constants.now }
+    /// The time that the turns observe.
+    var now: Timestamp { constants.now }
 
     private enum Value: Sendable {
         /// The grain has no state.
@@ -106,7 +107,8 @@ package struct GrainJob: Sendable {
     ///   - inputs: The inputs, in the order in which they run.
     ///   - memory: The earlier outcomes of the requests among the inputs. New requests have no entry.
     ///   - now: The time that the turns observe.
-    ///   - sequence: The sequence number of the batch's commit.
+    ///   - sequence: The sequence number of the partition's next commit. A job in a lane commits later than that, but
+    ///     no other job changes its grain in the meantime, so the grain's versions still increase.
     ///   - calls: The means by which turns query other grains.
     package init(
         grain: GrainID, kind: any DurableKind, committed: CommittedGrain?, live: (any Grain)?, inputs: [TurnInput],
@@ -160,6 +162,10 @@ package struct GrainJob: Sendable {
                 continue
             }
             guard runsImmediately == true else { return false }
+            if let refusal = refusalIfLate(input) {
+                verdicts.append(refusal)
+                continue
+            }
             beforeTurn(hasMoved ? self : nil)
             var turn = makeTurn(input)
             do {
@@ -194,7 +200,9 @@ package struct GrainJob: Sendable {
             let input = inputs[verdicts.count]
             await load()
             if blocked != nil { return }
-            if let verdict = settleWithoutTurn(input, hasHandler: kind.runsImmediately(input.handler) != nil) {
+            if let verdict = settleWithoutTurn(input, hasHandler: kind.runsImmediately(input.handler) != nil)
+                ?? refusalIfLate(input)
+            {
                 verdicts.append(verdict)
                 continue
             }
@@ -407,6 +415,17 @@ package struct GrainJob: Sendable {
                         + "determine whether it has already run.",
                     nextStep: "If the call was made just now, synchronize the clocks of the caller and the silos."))
         }
+    }
+
+    /// Refuses a command if the batch has used up its time for the commands of this tenant.
+    private func refusalIfLate(_ input: TurnInput) -> TurnVerdict? {
+        guard input.hasCaller, let calls = constants.calls,
+            !calls.timeShares.admitsCommand(of: Tenant(owning: grain.key), at: calls.now)
+        else { return nil }
+        return .rejected(
+            OrchestraError(
+                .unavailable, "The partition of \(grain) is busy with earlier commands of this tenant.",
+                nextStep: "Try again."))
     }
 
     private mutating func forgetTimer(of input: TurnInput) {

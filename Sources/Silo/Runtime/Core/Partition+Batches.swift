@@ -6,8 +6,9 @@ import OrchestraRecords
 
 /// Forms batches, publishes their results, and handles failed commits.
 ///
-/// One batch runs at a time, and the inputs that arrive in the meantime form the next one. Batches therefore grow with
-/// the load, and an idle partition starts no transactions.
+/// The partition waits for one batch at a time, and the inputs that arrive in the meantime form the next one. Batches
+/// therefore grow with the load, and an idle partition starts no transactions. The turns of slow tenants continue in the
+/// background. See ``TenantLanes``.
 extension Partition {
     /// The delay after which advanced positions are committed even if there is no other work. This prevents the offsets
     /// of an idle partition from falling behind the retention of its topics.
@@ -51,20 +52,26 @@ extension Partition {
         if !lanes.isEmpty, lanes.closeFinished(at: processedOffsets), positionsAheadSince == nil {
             positionsAheadSince = now.instant
         }
-        let next =
-            lanes.isEmpty || laneWasLast
-            ? makeSharedBatch(at: now) ?? makeLaneBatch() : makeLaneBatch() ?? makeSharedBatch(at: now)
-        inFlight = next?.calls ?? []
-        guard let next else { return .wait }
-        if case .lane = next.source { laneWasLast = true } else { laneWasLast = false }
-        return .run(next)
+        guard let batch = makeBatch(at: now) else { return .wait }
+        inFlight = batch.calls
+        if case .lane = batch.source { laneWasLast = true } else { laneWasLast = false }
+        return .run(batch)
+    }
+
+    /// Forms the next batch. Lanes and shared batches take turns.
+    private mutating func makeBatch(at now: Now) -> Batch? {
+        if !laneWasLast, let batch = makeLaneBatch() { return batch }
+        // Forming a shared batch also moves due reminders to their lanes, so the lanes are checked after it.
+        return makeSharedBatch(at: now) ?? makeLaneBatch()
     }
 
     /// Commits positions that have advanced past transaction markers, if that is currently possible.
     ///
     /// Otherwise, if the partition stayed unserved for longer than the retention of its topics, the deleted markers
     /// would look like lost records.
-    private func nextWhileDraining() -> Next {
+    private mutating func nextWhileDraining() -> Next {
+        // The rest of a batch that was split has already run its turns.
+        if inputError == nil, pending.first?.finishedJobs != nil { return .run(pending.removeFirst()) }
         guard positionsAheadSince != nil, pending.isEmpty, pausedUntil == nil, inputError == nil else {
             return .end(.drained)
         }
@@ -99,7 +106,7 @@ extension Partition {
         timerWasLast = !batch.timers.isEmpty
         if !timerWasLast { callsWereLast = !batch.calls.isEmpty }
         let isAlone = isIsolating || suspectsTimers && !batch.timers.isEmpty
-        batch.isSuspect = isAlone && batch.inputName != nil
+        if isAlone, batch.inputName != nil { batch.isolate() }
         if batch.isWithoutInput, batch.events.isEmpty {
             guard let positionsAheadSince, now.instant - positionsAheadSince >= Partition.positionDelay else {
                 return nil
@@ -137,8 +144,8 @@ extension Partition {
 
     // MARK: Running
 
-    /// The snapshot that a batch starts from. Nothing else commits until the batch is published, so any thread can run
-    /// its turns.
+    /// The snapshot that a batch starts from. Nothing else changes its grains until the batch is published, so any
+    /// thread can run its turns.
     package struct Basis: Sendable {
         fileprivate var state: PartitionState
         fileprivate var now: Timestamp
@@ -146,7 +153,7 @@ extension Partition {
         fileprivate var laneOffsets: [String: [String: Int64]]
         fileprivate var suspects: [SuspectInput]
         /// The time after which slow tenants leave the batch, or `nil` if the batch cannot be split.
-        let patience: Duration?
+        let splitTimeout: Duration?
 
         /// Returns those of the given grains that must first be loaded from the local store.
         func missingGrains(among grains: some Sequence<GrainID>) -> Set<GrainID> {
@@ -200,11 +207,11 @@ extension Partition {
     /// Returns a snapshot for the next batch. Release it before publishing the batch, or publishing copies the state.
     package mutating func basis(for batch: Batch, at moment: Now) -> Basis {
         let now = state.time(at: moment)
-        let keepsSuspects = isSuspicious || lanes.hasSuspects
+        let keepsSuspects = isSuspicious || batch.isIsolated || lanes.hasSuspects
         return Basis(
             state: state, now: now, processedOffsets: processedOffsets, laneOffsets: lanes.offsets(after: batch),
             suspects: keepsSuspects ? state.progress?.suspects ?? [] : [],
-            patience: canSplit(batch) ? TenantLanes.patience : nil)
+            splitTimeout: canSplit(batch) ? TenantLanes.splitTimeout : nil)
     }
 
     /// Applies a batch that has committed or had nothing to commit, and returns the replies to send.
@@ -224,7 +231,7 @@ extension Partition {
         }
         for grain in output.unchanged { _ = state.liveGrain(grain) }
         processedOffsets = output.progress.nextOffsets
-        // If the batch was split, the commands in its remaining parts are still in flight.
+        // If an aborted batch was divided, the commands in its remaining parts are still in flight.
         inFlight = pending.flatMap(\.calls)
         let replies = output.replies.map { call, reply in
             (call, GrainCallReply(version: state.version(of: call.request.grain), payload: reply))
@@ -248,7 +255,7 @@ extension Partition {
     /// Returns a batch's timers, and its records from `index` onward, to their queues because the schema registry is
     /// unreachable. The partition then pauses consuming records.
     ///
-    /// If other parts of a split batch are pending, they would overtake these records. In that case the whole batch is
+    /// If other parts of a divided batch are pending, they would overtake these records. In that case the whole batch is
     /// retried later.
     package mutating func requeue(_ batch: inout Batch, from index: Int, at instant: ContinuousClock.Instant) {
         let until = instant + Partition.unavailableBackoff
@@ -343,6 +350,21 @@ extension Partition {
 }
 
 extension RecordStreamEvent {
+    var topic: String {
+        switch self {
+        case .record(let record): record.topicPartition.topic
+        case .endOfPartition(let source, _): source.topic
+        }
+    }
+
+    /// The offset at which reading continues after this event.
+    var nextOffset: Int64 {
+        switch self {
+        case .record(let record): record.offset + 1
+        case .endOfPartition(_, let nextOffset): nextOffset
+        }
+    }
+
     /// The approximate size of the event in memory, in bytes.
     package var size: Int {
         guard case .record(let record) = self else { return 0 }

@@ -30,7 +30,7 @@ extension Partition {
         if let failure { return .failed(failure) }
         guard isServing else { return wait(request, deadline, for: .serving) }
         if let after = request.after {
-            guard let position = processedOffsets(for: request.grain)[after.topic] else {
+            guard let position = tenantOffsets(for: request.grain)[after.topic] else {
                 return .failed(
                     OrchestraError(
                         .invalidArgument, "\"\(after.topic)\" is not an input topic of \(request.grain.type)."))
@@ -76,7 +76,7 @@ extension Partition {
         _ request: GrainCallRequest, until deadline: ContinuousClock.Instant, for ends: [String: Int64]
     ) throws(OrchestraError) -> QueryWait? {
         if let failure { throw failure }
-        let offsets = processedOffsets(for: request.grain)
+        let offsets = tenantOffsets(for: request.grain)
         if isServing, ends.allSatisfy({ offsets[$0.key, default: 0] >= $0.value }) { return nil }
         let wait = QueryWait(grain: request.grain, deadline: deadline)
         try waiters.add(wait, until: .positions(ends))

@@ -67,7 +67,7 @@ package struct Partition: Sendable {
     package var inputError: KafkaError?
     /// Whether a batch is in progress.
     package var isRunning = false
-    /// The aborted batches, which are retried before any other work.
+    /// The batches that run before any other work: those that have aborted, and the rest of one that was split.
     package var pending: Deque<Batch> = []
 
     /// The instant until which no batch runs, for example after a network error aborted a transaction.
@@ -120,6 +120,9 @@ package struct Partition: Sendable {
     /// An owner that crashes within this time adds to the crash count even if it processed records, because timers run
     /// after the backlog.
     private static let shortService = Duration.seconds(10)
+    /// Replaces ``shortService`` if the owner had lanes, because other tenants make progress for as long as a full batch
+    /// of slow turns takes.
+    private static let shortServiceWithLanes = Duration.seconds(20 * 60)
 
     /// The sum of the next input offsets, which increases whenever records are processed.
     package var position: Int64 { state.progress?.nextOffsets.values.reduce(0, &+) ?? 0 }
@@ -132,9 +135,9 @@ package struct Partition: Sendable {
         deadOwners = Set(dead.map { Owner(silo: $0.silo, generation: $0.generation) })
         guard let last = state.claims.latest else { return 0 }
         let service = state.progress?.lastTime.duration(since: last.claimedAt) ?? .zero
-        // Other tenants make progress while the turns of a lane run.
         let hadLanes = state.progress?.laneOffsets.isEmpty == false
-        guard last.position == position || service < Partition.shortService || hadLanes else { return 0 }
+        let shortService = hadLanes ? Partition.shortServiceWithLanes : Partition.shortService
+        guard last.position == position || service < shortService else { return 0 }
         return last.crashCount + (dead.contains(last) ? 1 : 0)
     }
 
@@ -208,7 +211,7 @@ package struct Partition: Sendable {
         let isSuspicious = crashCount >= Partition.crashesBeforeIsolation || state.progress?.suspects.isEmpty == false
         suspectTopics = isSuspicious ? Set(processedOffsets.keys) : []
         isolatedTimers = isSuspicious ? Partition.maximumIsolatedTimers : nil
-        lanes.updateAll { [limits] in $0.isolatedInputCount = isSuspicious ? limits.maximumBatchRecords : 0 }
+        if isSuspicious { lanes.updateAll { $0.beginIsolation() } }
         return PendingReplies(queries: waiters.removeAll())
     }
 
@@ -318,13 +321,7 @@ package struct Partition: Sendable {
         _ restored: PartitionState, at positions: [String: Int64], lanePositions: [String: [String: Int64]] = [:],
         ends: [String: Int64]
     ) {
-        lanes = TenantLanes()
-        for (name, offsets) in lanePositions.sorted(by: { $0.key < $1.key }) {
-            let tenant = Tenant(owning: "~\(name)~")
-            // A topic that this silo does not handle has no end offset. The lane must not wait for its records.
-            let handled = offsets.filter { ends[$0.key] != nil }
-            lanes.open(TenantLane(tenant, at: positions.merging(handled) { $1 }, limits: limits))
-        }
+        restoreLanes(at: lanePositions, handledTopics: Set(ends.keys))
         state = restored
         reading = nil
         processedOffsets = positions

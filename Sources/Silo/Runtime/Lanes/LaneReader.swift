@@ -30,13 +30,15 @@ final class LaneReader: PartitionComponent {
     private func perform(_ start: LaneRead) async throws(KafkaError) {
         var read = start
         let offsets = Dictionary(uniqueKeysWithValues: read.positions.map { (place(in: $0.key), $0.value) })
-        let source = try await context.log.reopenInputs(at: offsets)
+        let source = try await context.log.openLaneInputs(at: offsets)
         var pages = InputPages(source, limits: partition.limits)
         do throws(KafkaError) {
             var needsMore = true
             while needsMore {
                 let events = try await pages.next()
                 needsMore = partition.advance(&read, with: events)
+                // The lane's offsets may have passed the records of other tenants, for which a query was waiting.
+                PendingReplies(queries: partition.removeReadyQueries(committed: EmptyCollection())).send()
                 host.work.notify()
             }
         } catch {

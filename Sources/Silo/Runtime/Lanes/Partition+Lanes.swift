@@ -9,13 +9,28 @@ extension Partition {
     private static let maximumLaneDelay = Duration.seconds(60)
 
     /// Returns the offsets before which all records of a grain's tenant have been processed.
-    func processedOffsets(for grain: GrainID) -> [String: Int64] {
+    func tenantOffsets(for grain: GrainID) -> [String: Int64] {
         lanes.processedOffsets(for: grain, shared: processedOffsets)
+    }
+
+    /// Opens the lanes that the last commit has recorded.
+    ///
+    /// - Parameters:
+    ///   - offsets: The offsets at which each lane resumes, by the name of its tenant.
+    ///   - handledTopics: The topics that this silo reads.
+    mutating func restoreLanes(at offsets: [String: [String: Int64]], handledTopics: Set<String>) {
+        lanes = TenantLanes()
+        for (name, offsets) in offsets.sorted(by: { $0.key < $1.key }) {
+            let records = LaneRecords(
+                of: Tenant(stored: name), at: offsets.filter { handledTopics.contains($0.key) },
+                unhandledOffsets: offsets.filter { !handledTopics.contains($0.key) }, limits: limits)
+            lanes.open(TenantLane(records, limits: limits))
+        }
     }
 
     /// Returns whether a tenant has so many unprocessed records that it must not add more.
     func isFarBehind(_ tenant: Tenant, at now: Timestamp) -> Bool {
-        lanes[tenant]?.oldestRecordTime.map { now.duration(since: $0) > Partition.maximumLaneDelay } ?? false
+        lanes[tenant]?.records.oldestTime.map { now.duration(since: $0) > Partition.maximumLaneDelay } ?? false
     }
 
     // MARK: Splitting a batch
@@ -25,10 +40,7 @@ extension Partition {
     /// They may not while the partition looks for the input that causes a crash or an abort, because that input must
     /// run by itself. The remaining parts of an aborted batch must not overtake a lane either.
     func canSplit(_ batch: Batch) -> Bool {
-        if case .lane(let tenant) = batch.source, lanes[tenant]?.isolatedInputCount != 0, batch.calls.isEmpty {
-            return false
-        }
-        return !isSuspicious && pending.isEmpty && batch.contentAborts == 0
+        !isSuspicious && !batch.isIsolated && batch.contentAborts == 0 && pending.isEmpty
     }
 
     /// Moves the inputs of slow tenants from a batch to their lanes. The rest of the batch commits next.
@@ -37,19 +49,22 @@ extension Partition {
     ///   - batch: The running batch.
     ///   - tenants: The tenants whose turns continue in the background.
     ///   - finishedJobs: The jobs of the other tenants.
-    mutating func split(_ batch: Batch, leavingBehind tenants: [Tenant], finishedJobs: [GrainJob]) {
+    ///   - instant: The current time.
+    mutating func split(
+        _ batch: Batch, leavingBehind tenants: [Tenant], finishedJobs: [GrainJob], at instant: ContinuousClock.Instant
+    ) {
         guard case .shared(let skipped) = batch.source else {
-            for tenant in tenants { lanes.update(tenant) { $0.turns = .running(batch) } }
+            for tenant in tenants { lanes.update(tenant) { $0.turns = .running(batch, since: instant) } }
             inFlight = []
             return
         }
         var rest = batch
         for tenant in tenants {
-            let part = rest.removeInputs(of: tenant)
-            lanes.open(TenantLane(tenant, at: processedOffsets, limits: limits))
+            let part = rest.splitOff(inputsOf: tenant)
+            lanes.open(TenantLane(LaneRecords(of: tenant, at: processedOffsets, limits: limits), limits: limits))
             lanes.update(tenant) { [processedOffsets] lane in
-                lane.read(batch.events, from: processedOffsets, isBounded: false)
-                lane.turns = .running(part)
+                lane.records.read(batch.events, from: processedOffsets, isBounded: false)
+                lane.turns = .running(part, since: instant)
             }
         }
         rest.source = .shared(skipping: skipped.union(tenants))
@@ -59,84 +74,40 @@ extension Partition {
     }
 
     /// Records that the turns of a lane have ended, so that their batch can commit.
-    mutating func finishTurns(of tenant: Tenant, jobs: [GrainJob]) {
-        lanes.update(tenant) { lane in
-            guard case .running(var batch) = lane.turns else { return }
-            batch.finishedJobs = jobs
-            lane.turns = .finished(batch)
-        }
+    mutating func finishTurns(of tenant: Tenant, jobs: [GrainJob], at instant: ContinuousClock.Instant) {
+        lanes.update(tenant) { $0.finishTurns(jobs: jobs, at: instant) }
     }
 
     // MARK: Forming batches
 
     /// Returns the next batch of a lane.
     mutating func makeLaneBatch() -> Batch? {
-        let readsRecords = mayConsumeRecords
-        let firesTimers = mayFireTimers
-        // The closure cannot use the partition while its lanes are being changed.
-        var lanes = exchange(&self.lanes, with: TenantLanes())
-        defer { self.lanes = lanes }
-        return lanes.nextBatch { lane in
-            switch lane.turns {
-            case .running: return nil
-            case .finished(let batch):
-                lane.turns = .idle
-                return batch
-            case .idle: return makeBatch(in: &lane, readsRecords: readsRecords, firesTimers: firesTimers)
-            }
-        }
-    }
-
-    private mutating func makeBatch(in lane: inout TenantLane, readsRecords: Bool, firesTimers: Bool) -> Batch? {
-        let tenant = lane.tenant
-        let isIsolating = lane.isolatedInputCount > 0
-        let limit = isIsolating ? 1 : limits.maximumBatchRecords
-        var batch = Batch()
-        batch.source = .lane(tenant)
-        batch.calls = mailbox.dequeue(maximum: limits.maximumBatchRecords) { $0.tenant == tenant }
-        if isIsolating, !batch.calls.isEmpty { return batch }
-        if readsRecords { batch.events = lane.nextRecords(limit: limit) }
-        if firesTimers, !isIsolating || batch.events.isEmpty {
-            // A full silo consumes no records, but its reminders must fire, because they free memory.
-            let time =
-                isOverBudget
-                ? Timestamp(millisecondsSinceEpoch: .max)
-                : lane.completeTime(after: batch.events, before: processedOffsets)
-            batch.timers = lane.removeTimers(dueBy: time, limit: limit)
-        }
-        guard !batch.isWithoutInput else { return nil }
-        batch.isSuspect = isIsolating
-        if isIsolating { lane.isolatedInputCount -= 1 }
-        return batch
+        guard !lanes.isEmpty else { return nil }
+        let conditions = TenantLane.Conditions(
+            sharedOffsets: processedOffsets, mayConsumeRecords: mayConsumeRecords, mayFireTimers: mayFireTimers,
+            timersWaitForRecords: !isOverBudget)
+        return lanes.nextBatch(conditions, mailbox: &mailbox)
     }
 
     /// Updates the lanes after a batch. Call it before the shared offsets advance.
     mutating func advanceLanes(past batch: Batch) {
         switch batch.source {
-        case .lane(let tenant): lanes.update(tenant) { $0.remove(batch.events) }
-        case .shared: lanes.updateAll { [processedOffsets] in $0.read(batch.events, from: processedOffsets) }
+        case .lane(let tenant): lanes.update(tenant) { $0.records.remove(batch.events) }
+        case .shared: lanes.updateAll { [processedOffsets] in $0.records.read(batch.events, from: processedOffsets) }
         }
     }
 
-    // MARK: Reading missed records
+    // MARK: Reading records from Kafka
 
-    /// Returns the next read of records that a lane has missed.
+    /// Returns the next read of records that a lane had no room for.
     mutating func nextLaneRead() -> LaneRead? { lanes.nextRead(before: processedOffsets) }
 
     /// Passes the next page of a read to its lane, and returns whether to read another.
     mutating func advance(_ read: inout LaneRead, with events: [RecordStreamEvent]) -> Bool {
-        lanes.update(read.tenant) { [read] in $0.read(events, from: read.positions) }
+        lanes.update(read.tenant) { [read] in $0.records.read(events, from: read.positions) }
         read.advance(past: events)
         return !read.isExhausted
-            && lanes[read.tenant]?.needsEvents(from: read.positions, before: processedOffsets) == true
-    }
-}
-
-extension TenantLanes {
-    /// Returns the offsets before which all records of a grain's tenant have been processed.
-    func processedOffsets(for grain: GrainID, shared: [String: Int64]) -> [String: Int64] {
-        guard !isEmpty, let lane = self[Tenant(owning: grain.key)] else { return shared }
-        return lane.nextOffsets()
+            && lanes[read.tenant]?.records.needsEvents(from: read.positions, before: processedOffsets) == true
     }
 }
 
@@ -144,7 +115,7 @@ extension Batch {
     /// Removes the calls and reminders of a tenant, and returns them and its records as a batch of its lane.
     ///
     /// The records also stay in this batch, which advances the shared offsets past them.
-    fileprivate mutating func removeInputs(of tenant: Tenant) -> Batch {
+    fileprivate mutating func splitOff(inputsOf tenant: Tenant) -> Batch {
         var part = Batch()
         part.source = .lane(tenant)
         part.events = events.filter { if case .record(let record) = $0 { record.tenant == tenant } else { false } }

@@ -8,7 +8,7 @@ import OrchestraKafka
 /// A batch commits when all its turns have ended, and records are processed in the order of their offsets. Without
 /// lanes, a tenant with slow turns would therefore stop the whole partition.
 ///
-/// 1. If a tenant's turns have not ended after ``patience``, all its inputs leave the batch. Their turns continue in
+/// 1. If a tenant's turns have not ended after ``splitTimeout``, all its inputs leave the batch. Their turns continue in
 ///    the background, and the rest of the batch commits.
 /// 2. The tenant now has a ``TenantLane``. Shared batches skip its inputs, so nothing else changes its grains.
 /// 3. When the turns have ended, their batch commits by itself. The lane then forms its next batch. Lanes and shared
@@ -22,18 +22,18 @@ import OrchestraKafka
 /// Grains without a tenant never get a lane.
 struct TenantLanes: Sendable {
     /// The time for which a batch waits for the turns of a tenant.
-    static let patience = Duration.milliseconds(200)
+    static let splitTimeout = Duration.milliseconds(200)
 
     private var lanes: [Tenant: TenantLane] = [:]
     /// The tenants, in the order in which their lanes may form a batch.
     private var batchOrder: Deque<Tenant> = []
-    /// The tenants, in the order in which their lanes may read missed records.
+    /// The tenants, in the order in which their lanes may read records from Kafka.
     private var readOrder: Deque<Tenant> = []
 
     var isEmpty: Bool { lanes.isEmpty }
     var tenants: Set<Tenant> { Set(lanes.keys) }
     /// Whether an input of a lane may have crashed previous owners.
-    var hasSuspects: Bool { lanes.values.contains { $0.isolatedInputCount > 0 } }
+    var hasSuspects: Bool { lanes.values.contains { $0.isolation != nil } }
     /// The tenants whose turns run in the background.
     var runningTenants: [Tenant] { batchOrder.filter { if case .running = lanes[$0]?.turns { true } else { false } } }
 
@@ -66,24 +66,24 @@ struct TenantLanes: Sendable {
         return !finished.isEmpty
     }
 
-    /// Returns the batch of the next lane for which `makeBatch` returns one.
-    mutating func nextBatch(_ makeBatch: (inout TenantLane) -> Batch?) -> Batch? {
+    /// Returns the batch of the next lane that has one. Its commands come from `mailbox`.
+    mutating func nextBatch(_ conditions: TenantLane.Conditions, mailbox: inout CallMailbox) -> Batch? {
         for _ in batchOrder.indices {
             let tenant = batchOrder.removeFirst()
             batchOrder.append(tenant)
-            var batch: Batch?
-            update(tenant) { batch = makeBatch(&$0) }
-            if let batch { return batch }
+            if let batch = lanes[tenant]?.nextBatch(conditions, mailbox: &mailbox) { return batch }
         }
         return nil
     }
 
-    /// Returns the read for the next lane that needs records which it has missed.
+    /// Returns the read for the next lane that needs more records from Kafka.
     mutating func nextRead(before sharedOffsets: [String: Int64]) -> LaneRead? {
         for _ in readOrder.indices {
             let tenant = readOrder.removeFirst()
             readOrder.append(tenant)
-            guard let offsets = lanes[tenant]?.missedOffsets(before: sharedOffsets), !offsets.isEmpty else { continue }
+            guard let offsets = lanes[tenant]?.records.offsetsToRead(before: sharedOffsets), !offsets.isEmpty else {
+                continue
+            }
             return LaneRead(tenant: tenant, positions: offsets)
         }
         return nil
@@ -107,9 +107,15 @@ struct TenantLanes: Sendable {
     func offsets(after batch: Batch) -> [String: [String: Int64]] {
         var offsets: [String: [String: Int64]] = [:]
         for (tenant, lane) in lanes {
-            offsets[tenant.name] = lane.nextOffsets(after: batch.source == .lane(tenant) ? batch.events : [])
+            offsets[tenant.name] = lane.records.nextOffsets(after: batch.source == .lane(tenant) ? batch.events : [])
         }
         return offsets
+    }
+
+    /// Returns the offsets before which all records of a grain's tenant have been processed.
+    func processedOffsets(for grain: GrainID, shared: [String: Int64]) -> [String: Int64] {
+        guard !lanes.isEmpty, let lane = lanes[Tenant(owning: grain.key)] else { return shared }
+        return lane.records.nextOffsets()
     }
 
     /// The commands whose turns have started in the background.
@@ -122,7 +128,7 @@ struct TenantLanes: Sendable {
     }
 }
 
-/// A second reading of the input topics, for the records that a lane has missed.
+/// A second reading of the input topics, for the records that a lane had no room for.
 struct LaneRead: Sendable {
     /// The number of pages after which a read ends, so that other lanes get their turn.
     private static let maximumPages = 256

@@ -5,7 +5,7 @@ import Synchronization
 /// Runs the jobs of each tenant on a ``TurnExecutor`` of its own, so that a batch can stop waiting for a slow tenant.
 final class TenantTurns: Sendable {
     /// The jobs of a batch at the time when it stops waiting.
-    struct Progress: Sendable {
+    struct Results: Sendable {
         var finishedJobs: [GrainJob] = []
         /// The tenants whose jobs continue in the background.
         var slowTenants: [Tenant] = []
@@ -17,11 +17,11 @@ final class TenantTurns: Sendable {
         var tenants: [Tenant]
         /// The time from which the batch waits only for the jobs without a tenant. If it is `nil`, it waits for all.
         var deadline: ContinuousClock.Instant?
-        var resume: @Sendable (Progress) -> Void
+        var resume: @Sendable (Results) -> Void
     }
 
     private struct State {
-        /// The executors that have jobs or abandoned turns, and the one for grains without a tenant.
+        /// The executors of the last batch, and those that still have jobs or abandoned turns.
         var executors: [Tenant: TurnExecutor] = [:]
         /// The results that have not been collected.
         var finished: [Tenant: [GrainJob]] = [:]
@@ -31,19 +31,30 @@ final class TenantTurns: Sendable {
         /// Distinguishes the results of discarded jobs.
         var generation = 0
 
+        /// Keeps the table from growing with the number of tenants.
+        mutating func removeIdleExecutors() {
+            guard executors.count > 1 else { return }
+            executors = executors.filter { !$0.value.isIdle }
+        }
+
         /// Ends the wait, and returns the action that resumes the batch outside the lock.
         mutating func endWait(_ wait: Wait) -> () -> Void {
-            var progress = Progress()
+            var results = Results()
             for tenant in wait.tenants {
                 if let jobs = finished.removeValue(forKey: tenant) {
-                    progress.finishedJobs += jobs
+                    // Appending would copy the jobs, and most batches have only one tenant.
+                    if results.finishedJobs.isEmpty {
+                        results.finishedJobs = jobs
+                    } else {
+                        results.finishedJobs += jobs
+                    }
                 } else {
-                    progress.slowTenants.append(tenant)
+                    results.slowTenants.append(tenant)
                 }
             }
-            background += progress.slowTenants
+            background += results.slowTenants
             self.wait = nil
-            return { wait.resume(progress) }
+            return { wait.resume(results) }
         }
     }
 
@@ -71,19 +82,20 @@ final class TenantTurns: Sendable {
     ///
     /// - Parameters:
     ///   - jobs: The jobs.
-    ///   - patience: The time after which the jobs of a tenant are left behind, or `nil` to wait for all jobs.
+    ///   - timeout: The time after which the jobs of a tenant are left behind, or `nil` to wait for all jobs.
     ///   - conclude: Computes the result. If no tenant was slow, it runs on the thread that has finished the last job.
     func run<Outcome: Sendable>(
-        _ jobs: consuming [GrainJob], patience: Duration?, conclude: @escaping @Sendable (Progress) -> Outcome
+        _ jobs: consuming [GrainJob], timeout: Duration?, conclude: @escaping @Sendable (Results) -> Outcome
     ) async -> Outcome {
-        guard !jobs.isEmpty else { return conclude(Progress()) }
+        guard !jobs.isEmpty else { return conclude(Results()) }
         var groups = TenantTurns.grouped(jobs)
-        let deadline = patience.map { clocks.monotonic() + $0 }
+        let deadline = timeout.map { clocks.monotonic() + $0 }
         return await withCheckedContinuation { continuation in
             state.withLock { state in
                 state.wait = Wait(tenants: groups.map(\.tenant), deadline: deadline) {
                     continuation.resume(returning: conclude($0))
                 }
+                state.removeIdleExecutors()
                 while !groups.isEmpty {
                     let (tenant, jobs) = groups.removeFirst()
                     let executor = state.executors[tenant] ?? makeExecutor(tenant)
@@ -97,12 +109,13 @@ final class TenantTurns: Sendable {
     }
 
     private static func grouped(_ jobs: consuming [GrainJob]) -> [(tenant: Tenant, jobs: [GrainJob])] {
-        let tenants = jobs.indices.map { Tenant(owning: jobs[$0].grain.key) }
+        let first = Tenant(owning: jobs[0].grain.key)
         // Most batches have one tenant, and copying their jobs would be a noticeable cost.
-        if tenants.allSatisfy({ $0 == tenants[0] }) { return [(tenants[0], jobs)] }
+        if jobs.indices.allSatisfy({ Tenant(owning: jobs[$0].grain.key) == first }) { return [(first, jobs)] }
         var groups: [(tenant: Tenant, jobs: [GrainJob])] = []
         var places: [Tenant: Int] = [:]
-        for (tenant, job) in zip(tenants, jobs) {
+        for job in jobs {
+            let tenant = Tenant(owning: job.grain.key)
             if let place = places[tenant] {
                 groups[place].jobs.append(job)
             } else {
@@ -130,7 +143,7 @@ final class TenantTurns: Sendable {
         executors.flatMap { $0.abandonOverdueTurns(at: instant) }
     }
 
-    /// Lets the waiting batch continue without its slow tenants, if its patience has run out.
+    /// Lets the waiting batch continue without its slow tenants, if its timeout has passed.
     func leaveSlowTenantsBehind(at instant: ContinuousClock.Instant) {
         let resume = state.withLock { state -> (() -> Void)? in
             guard let wait = state.wait, let deadline = wait.deadline, deadline <= instant,
@@ -149,13 +162,6 @@ final class TenantTurns: Sendable {
             }
             state.background.removeAll { $0 == tenant }
             return jobs
-        }
-    }
-
-    /// Forgets the executors of the tenants that have no work.
-    func removeIdleExecutors() {
-        state.withLock { state in
-            state.executors = state.executors.filter { tenant, executor in tenant == .none || !executor.isIdle }
         }
     }
 

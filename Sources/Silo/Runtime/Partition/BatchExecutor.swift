@@ -12,7 +12,7 @@ struct BatchExecutor: Sendable {
         case done(Result<BatchOutput, any Error>)
         case blocked([GrainJob])
         /// The turns of some tenants are slow, and continue in the background.
-        case split(TenantTurns.Progress)
+        case split(TenantTurns.Results)
         /// No turn has run, because decoding the record at this index needs the registry, which is unreachable.
         case undecoded(Int)
         /// No turn has run, because these grains must first be loaded from the local store.
@@ -53,6 +53,8 @@ struct BatchExecutor: Sendable {
             }
         guard missing.isEmpty else { return .notResident(missing) }
         basis.advance(to: context.clocks.wall())
+        // The clock may have been set back since these turns ran.
+        if let time = batch.finishedJobs?.first?.now { basis.advance(to: time) }
         let empty = basis.output(of: batch)
         let consumed = batch.recordCount + (batch.commitsPositions ? 1 : 0)
         let conclude = { @Sendable [prepared] (jobs: [GrainJob]) -> Outcome in
@@ -66,8 +68,9 @@ struct BatchExecutor: Sendable {
         calls.isPoisonMessage = batch.poisonError != nil
         calls.quota = admission.decisions
         calls.rejection = batch.rejection
-        return await turns.run(basis.jobs(for: prepared, catalog, calls: calls), patience: basis.patience) { progress in
-            progress.slowTenants.isEmpty ? conclude(progress.finishedJobs) : .split(progress)
+        return await turns.run(basis.jobs(for: prepared, catalog, calls: calls), timeout: basis.splitTimeout) {
+            results in
+            results.slowTenants.isEmpty ? conclude(results.finishedJobs) : .split(results)
         }
     }
 }

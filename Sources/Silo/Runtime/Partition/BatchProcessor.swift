@@ -35,6 +35,7 @@ final class BatchProcessor: PartitionComponent {
 
     /// Abandons overdue turns, splits a batch that has waited too long, and collects the finished turns of lanes.
     func tick(at instant: ContinuousClock.Instant) {
+        guard runsTurns else { return }
         for grain in batches.turns.abandonOverdueTurns(at: instant) {
             context.metrics.abandonedTurns.increment()
             logger.error(
@@ -44,10 +45,9 @@ final class BatchProcessor: PartitionComponent {
         batches.turns.leaveSlowTenantsBehind(at: instant)
         for tenant in partition.lanes.runningTenants {
             guard let jobs = batches.turns.takeFinishedJobs(of: tenant) else { continue }
-            partition.finishTurns(of: tenant, jobs: jobs)
+            partition.finishTurns(of: tenant, jobs: jobs, at: instant)
             host.work.notify()
         }
-        batches.turns.removeIdleExecutors()
     }
 
     /// Stops the turns of all lanes, because the partition is no longer served.
@@ -99,13 +99,15 @@ final class BatchProcessor: PartitionComponent {
         case .done(.success(let output)): return await commit(output, batch: batch, producer: producer, epoch: epoch)
         // Every record type is registered before a partition is served, so only a bug in Orchestra leads here.
         case .done(.failure(let error)): return .closed("The batch cannot be encoded: \(error)")
-        case .split(let progress):
-            for tenant in progress.slowTenants {
+        case .split(let results):
+            for tenant in results.slowTenants {
                 host.reservedInLanes[tenant] = admission.reserved[tenant]
                 logger.debug("The turns of a tenant continue in its lane", metadata: ["tenant": "\(tenant.name)"])
             }
             context.metrics.splitBatches.increment()
-            partition.split(batch, leavingBehind: progress.slowTenants, finishedJobs: progress.finishedJobs)
+            partition.split(
+                batch, leavingBehind: results.slowTenants, finishedJobs: results.finishedJobs,
+                at: context.clocks.monotonic())
             return nil
         case .blocked(let jobs):
             wait(batch, for: jobs)

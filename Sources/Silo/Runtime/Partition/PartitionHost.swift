@@ -23,7 +23,7 @@ final class PartitionHost {
     var servedPartitionCount = 1
     /// Wakes the serving loop.
     let work = AsyncNotification()
-    /// Wakes the ``LaneReader`` when a lane may need records that it has missed.
+    /// Wakes the ``LaneReader`` when a lane may need more records from Kafka.
     let laneDemand = AsyncNotification()
     /// Wakes the changelog follower when this silo is assigned the partition, or when a check of its progress is due.
     let assignment = AsyncNotification()

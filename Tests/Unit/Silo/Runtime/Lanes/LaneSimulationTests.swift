@@ -63,7 +63,8 @@ import Testing
             }
             readForLanes()
             for tenant in partition.lanes.runningTenants where !isDisturbed || happens(oneIn: 15) {
-                partition.finishTurns(of: tenant, jobs: backgroundJobs.removeValue(forKey: tenant) ?? [])
+                partition.finishTurns(
+                    of: tenant, jobs: backgroundJobs.removeValue(forKey: tenant) ?? [], at: now.instant)
             }
             if case .run(let batch) = partition.next(at: now) { try run(batch, isDisturbed: isDisturbed) }
         }
@@ -143,11 +144,11 @@ import Testing
             let tenants = Set(jobs.map { Tenant(owning: $0.grain.key) }).sorted { $0.name < $1.name }
             #expect(tenants.allSatisfy { backgroundJobs[$0] == nil }, "a tenant runs one batch at a time")
             let slow = tenants.filter { $0 != .none && happens(oneIn: $0.name == "slow" ? 2 : 8) }
-            if isDisturbed, batch.finishedJobs == nil, basis.patience != nil, !slow.isEmpty {
+            if isDisturbed, batch.finishedJobs == nil, basis.splitTimeout != nil, !slow.isEmpty {
                 for tenant in slow { backgroundJobs[tenant] = jobs.filter { tenant.owns($0.grain.key) } }
                 let rest = jobs.filter { !slow.contains(Tenant(owning: $0.grain.key)) }
                 splitCount += 1
-                return partition.split(batch, leavingBehind: slow, finishedJobs: rest)
+                return partition.split(batch, leavingBehind: slow, finishedJobs: rest, at: now.instant)
             }
             var output = basis.output(of: batch)
             let consumed = batch.recordCount + (batch.commitsPositions ? 1 : 0)
@@ -186,6 +187,7 @@ import Testing
                 state, at: positions, lanePositions: state.progress?.laneOffsets ?? [:],
                 ends: log.mapValues { Int64($0.count) })
             try partition.beginService(as: "n").send()
+            if happens(oneIn: 3) { partition.lanes.updateAll { $0.beginIsolation() } }
             backgroundJobs = [:]
             laneRead = nil
         }

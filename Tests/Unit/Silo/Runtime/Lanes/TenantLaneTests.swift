@@ -88,20 +88,4 @@ import Testing
             #expect(await admission(of: "~slow~new") == nil)
         }
     }
-
-    /// Otherwise the reminder could time out a step whose result is among those records.
-    @Test func aReminderWaitsForEarlierRecords() throws {
-        func time(_ milliseconds: Int64) -> Timestamp { Timestamp(millisecondsSinceEpoch: milliseconds) }
-        var lane = TenantLane(Tenant(owning: "~slow~"), at: ["orders": 0], limits: GrainLimits())
-        let events = (0..<2).map { offset in
-            RecordStreamEvent.record(
-                ConsumedRecord(
-                    topicPartition: TopicPartition(topic: "orders", partition: 0), offset: offset,
-                    timestamp: time(10 + offset), key: Bytes("~slow~a".utf8), value: []))
-        }
-        #expect(lane.completeTime(after: [], before: ["orders": 2]) == time(.min), "the lane has missed records")
-        lane.read(events, from: ["orders": 0])
-        #expect(lane.completeTime(after: [events[0]], before: ["orders": 2]) == time(11))
-        #expect(lane.completeTime(after: events, before: ["orders": 2]) == time(.max))
-    }
 }

@@ -1,6 +1,7 @@
 import OrchestraKafka
 import OrchestraRecords
 import OrchestraTesting
+import Synchronization
 import Testing
 
 @testable import OrchestraCore
@@ -51,6 +52,32 @@ import Testing
         for _ in 0..<timeouts { job.abandonTurn() }
         await job.run { _ in }
         #expect((job.commit()?.live as? WorkflowGrain)?.storedState.status == expected)
+    }
+
+    @Test(arguments: [("~slow~a", 2), ("without a tenant", 5)])
+    func aBatchStartsATenantsCommandsForALimitedTime(key: String, expectedCount: Int) async throws {
+        let bench = try PartitionBench()
+        let catalog = bench.runtime.context.catalog
+        var batch = Batch()
+        batch.calls = try (0..<5).map { number in
+            let request = GrainCallRequest(
+                requestID: "\(number)", grain: try GrainID(type: Counter.type, key: key), kind: .command,
+                method: Add.name, payload: try MessageCoding.encode(Add(amount: 1)), timeLeft: .seconds(30))
+            return PendingCall(request, deadline: .now + .seconds(30))
+        }
+        var prepared = PreparedBatch(catalog)
+        prepared.addCallsAndTimers(of: batch)
+        let (grain, inputs) = try #require(prepared.grouped().first)
+        let clock = Mutex(ContinuousClock.now)
+        var job = GrainJob(
+            grain: grain, kind: try #require(catalog.kinds[grain.type]), committed: nil, live: nil, inputs: inputs,
+            now: .now, sequence: 1, calls: TurnCalls(handler: bench, now: { clock.withLock { $0 } }))
+        await job.run(
+            beforeTurn: { _ in
+                clock.withLock { $0 += .milliseconds(600) }
+                return nil
+            }, sleeping: { _ in })
+        #expect(job.replies.count == expectedCount)
     }
 
     @Test func rejectsOverlongCronExpression() {

@@ -40,8 +40,8 @@ import Testing
         func openInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource {
             try await log.openInputs(at: offsets)
         }
-        func reopenInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource {
-            try await log.reopenInputs(at: offsets)
+        func openLaneInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource {
+            try await log.openLaneInputs(at: offsets)
         }
         func watermarks(of place: TopicPartition) async throws(KafkaError) -> (low: Int64, high: Int64) {
             try await log.watermarks(of: place)

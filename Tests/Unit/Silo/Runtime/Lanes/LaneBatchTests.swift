@@ -1,0 +1,105 @@
+import DequeModule
+import OrchestraKafka
+import OrchestraRecords
+import Testing
+
+@testable import OrchestraCore
+@testable import OrchestraGrains
+@testable import OrchestraSilo
+
+/// Tests the batches that a lane forms.
+@Suite struct LaneBatchTests {
+    private let tenant = Tenant(owning: "~slow~a")
+    private let start = ContinuousClock.now
+
+    private func time(_ milliseconds: Int64) -> Timestamp { Timestamp(millisecondsSinceEpoch: milliseconds) }
+
+    /// Returns records whose times are equal to their offsets.
+    private func events(count: Int64) -> [RecordStreamEvent] {
+        (0..<count).map { offset in
+            .record(
+                ConsumedRecord(
+                    topicPartition: TopicPartition(topic: "orders", partition: 0), offset: offset,
+                    timestamp: time(offset), key: Bytes("~slow~a".utf8), value: []))
+        }
+    }
+
+    private func makeLane(recordCount: Int64) -> TenantLane {
+        var records = LaneRecords(of: tenant, at: ["orders": 0], limits: GrainLimits())
+        records.read(events(count: recordCount), from: ["orders": 0])
+        return TenantLane(records, limits: GrainLimits())
+    }
+
+    private func reminder(dueAt milliseconds: Int64) throws -> TimerEntry {
+        TimerEntry(dueAt: time(milliseconds), subject: .timer(try GrainID(type: "counter", key: "~slow~a"), name: "r"))
+    }
+
+    /// Forms a batch and removes its records, as its commit would. A command is always waiting if `hasCall` is `true`.
+    private func takeBatch(from lane: inout TenantLane, sharedOffset: Int64, hasCall: Bool = false) throws -> Batch? {
+        var mailbox = CallMailbox(maximumCount: 10, maximumBytes: 10_000)
+        if hasCall {
+            let request = GrainCallRequest(
+                requestID: "1", grain: try GrainID(type: "counter", key: "~slow~a"), kind: .command, method: "Add",
+                payload: [], timeLeft: .seconds(1))
+            try mailbox.add(PendingCall(request, deadline: start))
+        }
+        let conditions = TenantLane.Conditions(
+            sharedOffsets: ["orders": sharedOffset], mayConsumeRecords: true, mayFireTimers: true,
+            timersWaitForRecords: true)
+        let batch = lane.nextBatch(conditions, mailbox: &mailbox)
+        lane.records.remove(batch?.events ?? [])
+        return batch
+    }
+
+    /// Otherwise the reminder could time out a step whose result is among those records.
+    @Test func aReminderWaitsForEarlierRecords() throws {
+        var lane = makeLane(recordCount: 0)
+        lane.timers = [try reminder(dueAt: 600)]
+        #expect(try takeBatch(from: &lane, sharedOffset: 1_000) == nil, "the records are still in Kafka")
+        lane.records.read(events(count: 1_000), from: ["orders": 0])
+        #expect(try takeBatch(from: &lane, sharedOffset: 1_000)?.timers.count == 0)
+        #expect(try takeBatch(from: &lane, sharedOffset: 1_000)?.timers.count == 1)
+    }
+
+    @Test func aSlowBatchMakesTheNextOnesSmaller() throws {
+        var lane = makeLane(recordCount: 1_000)
+        let slow = try #require(try takeBatch(from: &lane, sharedOffset: 1_000))
+        lane.turns = .running(slow, since: start)
+        lane.finishTurns(jobs: [], at: start + .seconds(100))
+        lane.turns = .idle
+        #expect(try (0..<3).map { _ in try takeBatch(from: &lane, sharedOffset: 1_000)?.recordCount } == [5, 10, 20])
+    }
+
+    @Test func everyKindOfInputGetsItsTurnInIsolation() throws {
+        var lane = makeLane(recordCount: 1_000)
+        lane.timers = [try reminder(dueAt: 0)]
+        lane.beginIsolation()
+        let batches = try (0..<3).compactMap { _ in try takeBatch(from: &lane, sharedOffset: 1_000, hasCall: true) }
+        #expect(
+            batches.map { [$0.calls.count, $0.recordCount, $0.timers.count] } == [[1, 0, 0], [0, 1, 0], [0, 0, 1]])
+        #expect(batches.map(\.isSuspect) == [false, true, true])
+    }
+
+    @Test func aLaneKeepsItsOffsetInATopicThatTheSiloDoesNotHandle() {
+        var partition = Partition(0, knownTypes: [], limits: GrainLimits())
+        let offsets = ["slow": ["orders": Int64(5), "retired": 100]]
+        partition.install(
+            partition.state, at: ["orders": 5, "retired": 5_000], lanePositions: offsets, ends: ["orders": 5])
+        _ = partition.next(at: Now(instant: start, wall: time(0)))
+        #expect(partition.nextLaneRead() == nil)
+        #expect(partition.lanes.offsets(after: Batch()) == offsets)
+    }
+
+    @Test func aDrainCommitsTheRestOfASplitBatch() {
+        var partition = Partition(0, knownTypes: [], limits: GrainLimits())
+        for event: PartitionLifecycle.Event in [.start, .assigned, .revoked, .joined, .claimed, .restored] {
+            _ = partition.lifecycle.handle(event)
+        }
+        partition.drain()
+        partition.split(Batch(), leavingBehind: [tenant], finishedJobs: [], at: start)
+        guard partition.isDraining, case .run = partition.next(at: Now(instant: start, wall: time(0))) else {
+            Issue.record("The rest of the batch has not run.")
+            return
+        }
+    }
+}
