@@ -165,7 +165,7 @@ extension AgentContext {
         if let known { return ModelContext(known) }
         do throws(OrchestraError) {
             var entries = try await cluster.acrossTenants.conversationEntries(
-                count, in: workflowID, cache: transcripts.map { ($0, "\(workflowID)@\(runID)") })
+                count, in: workflowID, cache: transcripts.map { ($0, runID) })
             for index in entries.indices {
                 // Only the interrupted agent knows whether it has input middleware.
                 guard var failure = entries[index].asFailure, case .dependsOnMiddleware(let agent) = failure.disclosure,

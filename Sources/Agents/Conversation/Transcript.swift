@@ -66,12 +66,13 @@ extension OrchestraClient {
     ///
     /// - Parameters:
     ///   - count: The number of entries to return.
-    ///   - cache: The worker's cache, and a key that identifies this run of the workflow.
+    ///   - cache: The worker's cache, and the id of this run of the workflow.
     func conversationEntries(
         _ count: Int, in id: String, cache: (transcripts: TranscriptCache, run: String)? = nil
     ) async throws(OrchestraError) -> [ConversationEntry] {
         let workflow = try countingLargeReplies().grain(WorkflowGrain.self, key: id)
-        var found = cache.map { Array($0.transcripts.entries(of: $0.run).prefix(count)) } ?? []
+        let run = TranscriptCache.Run(workflow: workflow.id, id: cache?.run ?? "")
+        var found = Array(cache?.transcripts.entries(of: run).prefix(count) ?? [])
         var version: UInt64?
         while found.count < count {
             let (page, present) = try await workflow.elements(
@@ -79,7 +80,7 @@ extension OrchestraClient {
             found += page.elements
             version = page.elements.isEmpty ? present : nil
         }
-        if let cache { cache.transcripts.store(found, of: cache.run) }
+        cache?.transcripts.store(found, of: run)
         for case .reset(let discarded) in found {
             for index in discarded.clamped(to: found.indices) { found[index] = .discarded(found[index].original) }
         }

@@ -1,3 +1,4 @@
+import OrchestraCore
 import OrchestraModels
 import Synchronization
 
@@ -5,6 +6,12 @@ import Synchronization
 ///
 /// A transcript is append-only for as long as its workflow exists, so cached entries never become stale.
 final class TranscriptCache: Sendable {
+    /// One run of a workflow. Unlike a string, a ``GrainID`` distinguishes all spellings of a key.
+    struct Run: Hashable {
+        var workflow: GrainID
+        var id: String
+    }
+
     private struct Item {
         var entries: [ConversationEntry]
         var bytes: Int
@@ -12,7 +19,7 @@ final class TranscriptCache: Sendable {
     }
 
     private struct State {
-        var items: [String: Item] = [:]
+        var items: [Run: Item] = [:]
         var bytes = 0
         var uses = 0
     }
@@ -24,10 +31,10 @@ final class TranscriptCache: Sendable {
     init(capacity: Int = 128 << 20) { self.capacity = capacity }
 
     /// Returns the cached entries of a run, which may be none.
-    func entries(of run: String) -> [ConversationEntry] { state.withLock { $0.items[run]?.entries ?? [] } }
+    func entries(of run: Run) -> [ConversationEntry] { state.withLock { $0.items[run]?.entries ?? [] } }
 
     /// Stores the entries of a run, and evicts the least recently used transcripts if the cache is full.
-    func store(_ entries: [ConversationEntry], of run: String) {
+    func store(_ entries: [ConversationEntry], of run: Run) {
         state.withLock { state in
             state.uses += 1
             var item = state.items[run] ?? Item(entries: [], bytes: 0, lastUse: 0)

@@ -1,9 +1,13 @@
+import Foundation
 package import OrchestraCore
 
 /// The id that a user has chosen for a new workflow.
 ///
 /// It cannot be the id of another workflow's child, and it leaves room for the ids of its own children. The rules
 /// depend only on the text, so they also hold while the silos are unreachable.
+///
+/// It is also in Unicode's composed form. Swift treats all spellings of a text as equal, but they are different keys, so
+/// a table that is keyed by strings would otherwise mix up the workflows of two users.
 package struct ChosenWorkflowID: Sendable {
     /// The maximum length in bytes, including the tenant's prefix.
     package static let maximumLength = GrainID.maximumKeyLength - 12
@@ -14,11 +18,18 @@ package struct ChosenWorkflowID: Sendable {
     /// Checks an id.
     ///
     /// - Parameter key: The id with its tenant's prefix.
-    /// - Throws: ``OrchestraError`` with `invalidArgument` if the id is empty, too long or contains NUL, and with
-    ///   `conflict` if it is reserved for a child workflow.
+    /// - Throws: ``OrchestraError`` with `invalidArgument` if the id is empty, too long, not composed or contains NUL,
+    ///   and with `conflict` if it is reserved for a child workflow.
     package init(_ key: String) throws(OrchestraError) {
         try ChosenWorkflowID.checkLength(of: key)
         let name = Tenant(owning: key).localName(of: key)
+        let isComposed =
+            name.utf8.allSatisfy { $0 < 0x80 } || name.precomposedStringWithCanonicalMapping.hasSameBytes(as: name)
+        guard isComposed else {
+            throw OrchestraError(
+                .invalidArgument, "The id \"\(name)\" is not in Unicode's composed form, so it can imitate another id.",
+                nextStep: "Normalize the id to NFC.")
+        }
         if let step = StepID(child: name) {
             throw OrchestraError(
                 .conflict, "The id \"\(name)\" is reserved for a child of the workflow \"\(step.workflow)\".",
