@@ -349,16 +349,19 @@ struct WorkflowExecution: Sendable {
         return nil
     }
 
-    /// Returns `false` for a delayed start that is due, but whose API key is no longer valid or cannot be checked now.
+    /// Returns `false` for a delayed start that is due, if the API key of its owner or of a waiting signal is no longer
+    /// valid or cannot be checked now.
     private mutating func mayBegin(_ workflow: WorkflowInstance, turn: inout Turn) async throws -> Bool {
         let isDelayedStart = workflow.startedAt > workflow.acceptedAt && hasNotBegun
-        guard isDelayedStart, workflow.startedAt <= turn.now, !isCancelled, let key = try workflow.access.owner().keyID
-        else { return true }
-        let isActive: Bool
+        guard isDelayedStart, workflow.startedAt <= turn.now, !isCancelled else { return true }
+        let callers = try [workflow.access.owner()] + inbox.readAll(turn).map { try Caller(encoded: $0.caller) }
+        var isActive = true
         do {
-            isActive = try await turn.query(
-                IsKeyActive(id: key, at: turn.now), of: IsKeyActive.grainType, key: IsKeyActive.grainKey,
-                acrossTenants: true)
+            for key in Set(callers.compactMap(\.keyID)).sorted() where isActive {
+                isActive = try await turn.query(
+                    IsKeyActive(id: key, at: turn.now), of: IsKeyActive.grainType, key: IsKeyActive.grainKey,
+                    acrossTenants: true)
+            }
         } catch {
             // The silo that has the keys is unavailable.
             supervisor.checkAt = turn.now + .seconds(5)
@@ -367,7 +370,8 @@ struct WorkflowExecution: Sendable {
         }
         if isActive { return true }
         let reason =
-            "The API key that started the workflow was revoked or has expired. Resume the workflow to run it anyway."
+            "The API key that started the workflow, or that sent it a signal, was revoked or has expired. "
+            + "Resume the workflow to run it anyway."
         try supervisor.suspend(
             workflow, with: Suspension(code: OrchestraError.Code.unauthorized.rawValue, message: reason), turn: &turn)
         supervisor.checkAt = nil
