@@ -3,7 +3,7 @@ public import OrchestraModels
 public import OrchestraWorkflows
 
 /// The child workflow in which an agent answers another agent or a team. It returns its token usage even if it fails.
-struct SubagentCall: Workflow {
+struct SubagentCall: SealedWorkflow {
     /// The name that journals and the HTTP API use for this workflow.
     static let name = "consultation"
     static let isPublic = false

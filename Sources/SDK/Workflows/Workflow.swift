@@ -82,6 +82,9 @@ package protocol CleanupWorkflow: Workflow {
 /// A built-in workflow that is not public, but that a tenant's administrators start through its own methods.
 package protocol AdministrativeWorkflow: Workflow {}
 
+/// A built-in child workflow that users cannot signal, because its parent may have had its instructions approved.
+package protocol SealedWorkflow: Workflow {}
+
 /// A built-in workflow that copies data from other workflows, and is deleted when one of them is deleted.
 package protocol DerivedWorkflow: Workflow {
     /// The ids of the workflows whose data the input has. The runtime registers the workflow with them when it starts.
@@ -103,6 +106,8 @@ package struct WorkflowFunction: Sendable {
     let isDelegating: Bool
     /// Whether the type is an ``AdministrativeWorkflow``.
     let isAdministrative: Bool
+    /// Whether the type is a ``SealedWorkflow``.
+    let isSealed: Bool
     /// The JSON Schema of the input.
     package let schema: JSONValue
     /// The property that receives a plain string input, if there is one.
@@ -126,6 +131,7 @@ package struct WorkflowFunction: Sendable {
         isDerived = W.self is any DerivedWorkflow.Type
         isDelegating = W.self is any DelegatingWorkflow.Type
         isAdministrative = W.self is any AdministrativeWorkflow.Type
+        isSealed = W.self is any SealedWorkflow.Type
         let internalProperties = (W.self as? any InternalProperties.Type)?.internalProperties ?? []
         hasInternalProperties = !internalProperties.isEmpty
         schema = JSONSchema.schema(of: W.self).removing(internalProperties)

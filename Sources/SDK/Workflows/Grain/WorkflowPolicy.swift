@@ -24,7 +24,7 @@ extension WorkflowGrain: BuiltInGrain {
                 StartWorkflow.self, inspecting: { grain, start, request in try grain.authorizeStart(start, request) }),
             .command(CancelWorkflow.self, if: allows(.change)),
             .command(ResumeWorkflow.self, if: allows(.change)),
-            .command(DeliverSignal.self, if: allows(.change)),
+            .command(DeliverSignal.self, if: { try $0.authorizeSignal($1) }),
             .command(SubmitApproval.self, if: { try $0.authorizeDecision($1) }),
             .command(ResetWorkflow.self, if: { try $0.authorizeRepetition($1) }),
             .command(DeleteWorkflow.self, if: allows(.manage)),
@@ -80,6 +80,14 @@ extension WorkflowGrain: BuiltInGrain {
         }
     }
 
+    private func authorizeSignal(_ request: AccessRequest) throws(OrchestraError) {
+        try authorize(request, to: .change)
+        guard request.workflows.latest(workflow.name)?.isSealed == true else { return }
+        throw OrchestraError(
+            .forbidden, "The workflow \"\(request.key)\" takes its instructions only from its parent.",
+            nextStep: "Send the signal to the conversation or workflow that you have started.")
+    }
+
     /// An approver needs no right to the workflow. The request's own rule then says who may decide it.
     private func authorizeDecision(_ request: AccessRequest) throws(OrchestraError) {
         if !request.caller.has(.decide) { try authorize(request, to: .read) }
@@ -91,7 +99,7 @@ extension WorkflowGrain: BuiltInGrain {
         let kind: StartKind = start.origin != nil ? .fork : function.isAdministrative ? .administrative : .ordinary
         try request.require(anyOf: kind == .ordinary ? [.run] : [.manage])
         let hasSignal = start.signal != nil
-        if hasSignal, !workflow.isVacant { try authorize(request, to: .change) }
+        if hasSignal, !workflow.isVacant { try authorizeSignal(request) }
         // A repeated start, or a signal to a running workflow, creates nothing.
         let createsRun = workflow.isVacant || (hasSignal && !workflow.isRunning)
         guard createsRun else { return }
