@@ -158,6 +158,8 @@ struct WorkflowJournal {
             validator: ReplayValidator(recorded: steps, settledEvents: origin.settledEvents),
             seed: origin.continuations ^ seed << 32,
             threads: catalog.hasThreads ? .pool(of: Tenant(owning: id)) : nil, watchdog: catalog.watchdog)
+        // The function keeps its decoded input for as long as the run is cached.
+        if input.text.utf8.count > Payload.negligibleSize { run.loadedValues.countWhileIdle(input.estimatedMemorySize) }
         run.deliver(events)
         return (run, version)
     }

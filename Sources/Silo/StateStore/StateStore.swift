@@ -216,8 +216,8 @@ package final class StateStore {
     /// - Returns: Up to `limit` grains from the cursor on, and the position of the next grain if there is one.
     package func grains(
         dueBy time: Timestamp, from cursor: TimerCursor, limit: Int
-    ) throws(StoreError) -> (due: [GrainID], next: TimerCursor?) {
-        var due: [GrainID] = []
+    ) throws(StoreError) -> (due: [(grain: GrainID, position: TimerCursor)], next: TimerCursor?) {
+        var due: [(grain: GrainID, position: TimerCursor)] = []
         var next: TimerCursor? = nil
         try access { database in
             try database.scan(
@@ -226,14 +226,13 @@ package final class StateStore {
                 ORDER BY wake, id
                 """, [cursor.due.millisecondsSinceEpoch, cursor.row]
             ) { row in
-                let wake = try row.time(0)
-                guard wake <= time, due.count < limit else {
-                    var position = TimerCursor(due: wake)
-                    position.row = try row.integer(1)
+                var position = TimerCursor(due: try row.time(0))
+                position.row = try row.integer(1)
+                guard position.due <= time, due.count < limit else {
                     next = position
                     return false
                 }
-                due.append(try row.grain(2))
+                due.append((try row.grain(2), position))
                 return true
             }
         }

@@ -116,6 +116,9 @@ package struct StoredGrain: Sendable {
     package var record: Bytes?
     /// The pages, in the order of their elements within each list.
     package var pages: [(key: PageKey, value: Bytes)] = []
+
+    /// The size of the record and the pages, in bytes.
+    package var size: Int { pages.reduce(record?.count ?? 0) { $0 + $1.value.count } }
 }
 
 /// The amount of data that a store has, or by which it has changed.

@@ -222,7 +222,9 @@ struct KafkaEndpoint: Sendable {
     /// Returns a record's value, or `nil` if it is not of the given type.
     ///
     /// - Throws: ``OrchestraError`` with `unavailable` if the schema registry is unreachable.
-    private func decode<Value: AvroRecord>(_ type: Value.Type, from record: ProducerRecord) async throws(OrchestraError) -> Value? {
+    private func decode<Value: AvroRecord>(_ type: Value.Type, from record: ProducerRecord) async throws(OrchestraError)
+        -> Value?
+    {
         do {
             return try await codec.decode(type, from: record.value ?? [])
         } catch {

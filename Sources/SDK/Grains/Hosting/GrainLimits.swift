@@ -26,6 +26,10 @@ package struct GrainLimits: Sendable, Hashable {
     package var maximumBatchRecords = 512
     /// The maximum input size of a batch. A batch may exceed it by one record.
     package var maximumBatchBytes = 4 << 20
+    /// The number of bytes that one batch loads from the local store for a tenant. It may exceed this by one grain.
+    package var maximumTenantLoadBytes = 4 << 20
+    /// The number of bytes that one batch writes for a tenant. A single input may exceed it.
+    package var maximumTenantOutputBytes = 16 << 20
     /// The maximum number of calls in a partition's mailbox.
     package var maximumQueuedCalls = 1_024
     /// The maximum total size of the calls in a partition's mailbox.

@@ -145,6 +145,10 @@ extension WorkflowContext {
     }
 
     func resolve(_ payload: Payload) throws -> Payload {
-        Payload(text: try resolve(payload.text), isJSON: payload.isJSON)
+        let resolved = Payload(text: try resolve(payload.text), isJSON: payload.isJSON)
+        if resolved.isJSON, BlobReference(payload.text) != nil {
+            run.loadedValues.countWhileIdle(resolved.estimatedMemorySize - resolved.text.utf8.count)
+        }
+        return resolved
     }
 }

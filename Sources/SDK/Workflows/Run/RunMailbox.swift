@@ -76,8 +76,9 @@ final class RunMailbox: Sendable {
     var isScheduled: Bool { state.withLock { $0.isScheduled } }
     var hasEnded: Bool { state.withLock { if case .ended = $0.runState { true } else { false } } }
 
-    /// Whether the function has received an event recently. A long replay takes time, but it is not blocked.
-    var isMakingProgress: Bool { state.withLock { $0.lastEventAt + WorkflowThreads.blockingThreshold > .now } }
+    /// The time at which the function has last received an event. A long replay takes time, but it is not blocked.
+    var lastProgress: ContinuousClock.Instant { state.withLock { $0.lastEventAt } }
+    var isEvicted: Bool { state.withLock { $0.isEvicted } }
 
     // Each of these three methods returns `true` if the caller must give the run to a thread.
     func add(_ events: [HistoryEvent]) -> Bool { schedule { $0.events.append(contentsOf: events) } }

@@ -136,7 +136,8 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
         let outer = pthread_getspecific(WorkflowRun.currentRun)
         pthread_setspecific(WorkflowRun.currentRun, Unmanaged.passUnretained(self).toOpaque())
         defer { pthread_setspecific(WorkflowRun.currentRun, outer) }
-        if let body = body.take() {
+        // A run that was evicted while it waited for a thread never starts.
+        if let body = body.take(), !mailbox.isEvicted {
             task = Task(executorPreference: self) {
                 do {
                     self.result = .success(try await body(WorkflowContext(run: self)))

@@ -22,6 +22,8 @@ final class WorkflowThreads: TaskExecutor, @unchecked Sendable {
     /// The time that a function may hold its thread before its turn stops waiting and the thread is replaced.
     static let blockingThreshold = Duration.milliseconds(100)
     private static let count = 2
+    /// The operating system divides the processors among threads, so the threads of a tenant must be limited.
+    private static let replacedThreadsPerTenant = 8
     /// The largest backlog that is not worth waking another thread for.
     private static let backlog = 6
     /// The maximum number of functions that run concurrently.
@@ -39,6 +41,19 @@ final class WorkflowThreads: TaskExecutor, @unchecked Sendable {
         var since = ContinuousClock.now
         /// Whether the thread receives no more work, because it has blocked or the pool was idle.
         var isReplaced = false
+        var stallDetector: StallDetector?
+
+        /// Returns whether the thread's work is blocked or in an endless loop. Call it periodically.
+        func isStalled() -> Bool {
+            let threshold = WorkflowThreads.blockingThreshold
+            switch work {
+            case nil: return false
+            // A turn gets more time, because it may be reading a journal.
+            case .turn: return stallDetector?.isStalled(since: since, timeout: threshold * 20) == true
+            case .run(let run):
+                return stallDetector?.isStalled(since: max(since, run.mailbox.lastProgress), timeout: threshold) == true
+            }
+        }
     }
 
     private let condition = NSCondition()
@@ -47,15 +62,23 @@ final class WorkflowThreads: TaskExecutor, @unchecked Sendable {
     private var runners: [Runner] = []
     /// The number of queued and running work items, excluding those on replaced threads.
     private var busy = 0
+    /// The number of replaced threads that are still running their work.
+    private var replacedCount = 0
+    private let maximumReplacedCount: Int
     private var isWatchdogAsleep = false
     /// Wakes the watchdog.
     private let alarm = DispatchSemaphore(value: 0)
+
+    /// Creates a pool that stops replacing threads while `maximumReplacedCount` of them are still blocked.
+    init(maximumReplacedCount: Int = .max) {
+        self.maximumReplacedCount = maximumReplacedCount
+    }
 
     /// Returns the pool of a tenant.
     static func pool(of tenant: Tenant) -> WorkflowThreads {
         pools.withLock { pools in
             if let pool = pools[tenant] { return pool }
-            let pool = WorkflowThreads()
+            let pool = WorkflowThreads(maximumReplacedCount: tenant == .none ? .max : replacedThreadsPerTenant)
             pools[tenant] = pool
             return pool
         }
@@ -99,7 +122,10 @@ final class WorkflowThreads: TaskExecutor, @unchecked Sendable {
     }
 
     private func serve(_ runner: Runner) {
-        condition.withLock { runner.thread = pthread_self() }
+        condition.withLock {
+            runner.thread = pthread_self()
+            runner.stallDetector = StallDetector()
+        }
         while let work = nextWork(runner) {
             switch work {
             case .turn(let job): job.runSynchronously(on: asUnownedTaskExecutor())
@@ -107,7 +133,7 @@ final class WorkflowThreads: TaskExecutor, @unchecked Sendable {
             }
             condition.withLock {
                 runner.work = nil
-                if !runner.isReplaced { busy -= 1 }
+                if runner.isReplaced { replacedCount -= 1 } else { busy -= 1 }
             }
         }
     }
@@ -156,19 +182,16 @@ final class WorkflowThreads: TaskExecutor, @unchecked Sendable {
             let limit = ContinuousClock.now - WorkflowThreads.blockingThreshold
             if hasWork { condition.broadcast() }
             let late = runners.filter { $0.work != nil && $0.since < limit }
-            // A takeover can cause many long replays. More threads than processors would not speed them up.
-            let stuck = late.filter { runner in
-                // A turn gets more time, because it may be reading a journal.
-                runner.run.map { !$0.mailbox.isMakingProgress }
-                    ?? (runner.since < limit - WorkflowThreads.blockingThreshold * 20)
-            }
+            let stuck = runners.filter { $0.isStalled() }.prefix(maximumReplacedCount - replacedCount)
+            replacedCount += stuck.count
             runners.removeAll { runner in stuck.contains { $0 === runner } }
             for runner in stuck {
                 runner.isReplaced = true
                 busy -= 1
                 start()
             }
-            // Add a thread if slow work occupies all threads while other work is waiting.
+            // Add a thread if slow work, such as the replays after a takeover, occupies all threads while other work is
+            // waiting. More threads than processors would not speed it up.
             let isSaturated = late.count - stuck.count == runners.count && hasWork
             if isSaturated, runners.count < WorkflowThreads.maximumCount { start() }
             // These runs stay in the queue, but their turns stop waiting, because a turn is limited to two seconds.

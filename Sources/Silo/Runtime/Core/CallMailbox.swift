@@ -17,6 +17,31 @@ package struct CallMailbox: Sendable {
     ///
     /// - Throws: ``OrchestraError`` with `overloaded` if the mailbox, or the tenant's share of it, is full.
     package mutating func add(_ call: PendingCall) throws(OrchestraError) {
+        try reserve(call)
+        calls.append(call)
+    }
+
+    /// Returns calls to the front of the queue.
+    ///
+    /// - Returns: The calls that no longer fit, with their errors.
+    mutating func putBack(_ returned: [PendingCall]) -> [(call: PendingCall, error: OrchestraError)] {
+        var accepted: [PendingCall] = []
+        var refused: [(call: PendingCall, error: OrchestraError)] = []
+        for call in returned {
+            do {
+                try reserve(call)
+                accepted.append(call)
+            } catch {
+                refused.append((call, error))
+            }
+        }
+        calls.prepend(contentsOf: accepted)
+        return refused
+    }
+
+    func contains(where isMatch: (PendingCall) -> Bool) -> Bool { calls.contains(where: isMatch) }
+
+    private mutating func reserve(_ call: PendingCall) throws(OrchestraError) {
         guard capacity.acquire(bytes: call.size, for: call.request.grain.capacityHolder) else {
             throw OrchestraError(
                 .overloaded,
@@ -24,7 +49,6 @@ package struct CallMailbox: Sendable {
                     + "(\(capacity.bytes) bytes).",
                 nextStep: "Try again later.")
         }
-        calls.append(call)
     }
 
     /// Removes and returns the oldest calls whose callers are still waiting.

@@ -269,6 +269,16 @@ package struct GrainJob: Sendable {
         return GrainCommit(grain: grain, record: record, live: live, appended: appendedPages)
     }
 
+    /// The approximate size of what the finished job writes to Kafka, in bytes.
+    var outputSize: Int {
+        var size = lists.appended.values.joined().reduce(0) { $0 + $1.count }
+        if case .changed(_, let state?) = value { size += state.bytes.count }
+        for case .done(let outgoing, let reply) in verdicts {
+            size += outgoing.reduce(reply?.count ?? 0) { $0 + $1.value.count }
+        }
+        return size
+    }
+
     /// The appended list elements, split into pages that each fit in one Kafka record.
     private var appendedPages: [(list: ListID, first: Int64, elements: [Bytes])] {
         // A page stays below Kafka's default record limit of one megabyte, unless a single element exceeds it.

@@ -49,7 +49,7 @@ extension Partition {
         if let obstructedUntil, obstructedUntil <= now.instant { self.obstructedUntil = nil }
         if let recordsBlockedUntil, recordsBlockedUntil <= now.instant { self.recordsBlockedUntil = nil }
         // A commit must remove the offsets of a closed lane, or they would fall behind the retention of the topics.
-        if !lanes.isEmpty, lanes.closeFinished(at: processedOffsets), positionsAheadSince == nil {
+        if !lanes.isEmpty, lanes.closeFinished(at: processedOffsets, mailbox: mailbox), positionsAheadSince == nil {
             positionsAheadSince = now.instant
         }
         guard let batch = makeBatch(at: now) else { return .wait }

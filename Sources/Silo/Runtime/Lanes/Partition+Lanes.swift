@@ -53,24 +53,45 @@ extension Partition {
     mutating func split(
         _ batch: Batch, leavingBehind tenants: [Tenant], finishedJobs: [GrainJob], at instant: ContinuousClock.Instant
     ) {
-        guard case .shared(let skipped) = batch.source else {
-            for tenant in tenants { lanes.update(tenant) { $0.turns = .running(batch, since: instant) } }
+        moveToLanes(inputsOf: tenants, in: batch, finishedJobs: finishedJobs) { lane, part in
+            lane.turns = .running(part, since: instant)
+        }
+    }
+
+    /// Returns the inputs of tenants from a batch to their lanes, which run them in smaller batches. The rest of the
+    /// batch runs again next.
+    ///
+    /// - Returns: The errors for the commands that no longer fit into the mailbox.
+    mutating func postpone(inputsOf tenants: [Tenant], in batch: Batch) -> PendingReplies {
+        var calls: [PendingCall] = []
+        moveToLanes(inputsOf: tenants, in: batch, finishedJobs: nil) { lane, part in
+            lane.takeBack(part)
+            calls += part.calls
+        }
+        return PendingReplies(rejections: mailbox.putBack(calls))
+    }
+
+    /// Passes each tenant's part of a batch to `place`, and queues the rest of the batch.
+    private mutating func moveToLanes(
+        inputsOf tenants: [Tenant], in batch: Batch, finishedJobs: [GrainJob]?, place: (inout TenantLane, Batch) -> Void
+    ) {
+        switch batch.source {
+        case .lane(let tenant):
+            lanes.update(tenant) { place(&$0, batch) }
             inFlight = []
-            return
-        }
-        var rest = batch
-        for tenant in tenants {
-            let part = rest.splitOff(inputsOf: tenant)
-            lanes.open(TenantLane(LaneRecords(of: tenant, at: processedOffsets, limits: limits), limits: limits))
-            lanes.update(tenant) { [processedOffsets] lane in
+        case .shared(let skipped):
+            var rest = batch
+            for tenant in tenants {
+                var lane = TenantLane(LaneRecords(of: tenant, at: processedOffsets, limits: limits), limits: limits)
                 lane.records.read(batch.events, from: processedOffsets, isBounded: false)
-                lane.turns = .running(part, since: instant)
+                place(&lane, rest.splitOff(inputsOf: tenant))
+                lanes.open(lane)
             }
+            rest.source = .shared(skipping: skipped.union(tenants))
+            rest.finishedJobs = finishedJobs
+            inFlight = rest.calls
+            pending.prepend(rest)
         }
-        rest.source = .shared(skipping: skipped.union(tenants))
-        rest.finishedJobs = finishedJobs
-        inFlight = rest.calls
-        pending.prepend(rest)
     }
 
     /// Records that the turns of a lane have ended, so that their batch can commit.
@@ -112,15 +133,27 @@ extension Partition {
 }
 
 extension Batch {
-    /// Removes the calls and reminders of a tenant, and returns them and its records as a batch of its lane.
-    ///
-    /// The records also stay in this batch, which advances the shared offsets past them.
-    fileprivate mutating func splitOff(inputsOf tenant: Tenant) -> Batch {
+    /// The number of records, calls or reminders, whichever is the largest.
+    var largestInputCount: Int { max(recordCount, calls.count, timers.count) }
+
+    /// Returns whether the lane of a tenant could run that tenant's inputs in smaller batches.
+    func canDivideInputs(of tenant: Tenant) -> Bool { tenant != .none && inputs(of: tenant).largestInputCount > 1 }
+
+    /// Returns the inputs of a tenant as a batch of its lane.
+    private func inputs(of tenant: Tenant) -> Batch {
         var part = Batch()
         part.source = .lane(tenant)
         part.events = events.filter { if case .record(let record) = $0 { record.tenant == tenant } else { false } }
         part.calls = calls.filter { $0.tenant == tenant }
         part.timers = timers.filter { $0.tenant == tenant }
+        return part
+    }
+
+    /// Removes the calls and reminders of a tenant, and returns them and its records as a batch of its lane.
+    ///
+    /// The records also stay in this batch, which advances the shared offsets past them.
+    fileprivate mutating func splitOff(inputsOf tenant: Tenant) -> Batch {
+        let part = inputs(of: tenant)
         calls.removeAll { $0.tenant == tenant }
         timers.removeAll { $0.tenant == tenant }
         return part

@@ -43,7 +43,7 @@ struct TenantLane: Sendable {
     var timers: Deque<TimerEntry> = []
     var turns = Turns.idle
     private(set) var isolation: Isolation?
-    /// The maximum number of records, and of reminders, in the next batch.
+    /// The maximum number of inputs of each kind in the next batch.
     private var batchSize: Int
     private let limits: GrainLimits
 
@@ -64,8 +64,17 @@ struct TenantLane: Sendable {
     }
 
     /// Returns whether the lane has nothing to do, and is level with the shared offsets.
-    func canClose(at sharedOffsets: [String: Int64]) -> Bool {
-        startedBatch == nil && timers.isEmpty && records.isLevel(with: sharedOffsets)
+    func canClose(at sharedOffsets: [String: Int64], mailbox: CallMailbox) -> Bool {
+        guard startedBatch == nil, timers.isEmpty, records.isLevel(with: sharedOffsets) else { return false }
+        // A shared batch would take all commands at once again.
+        return batchSize == limits.maximumBatchRecords || !mailbox.contains { $0.tenant == tenant }
+    }
+
+    /// Takes back the reminders of a batch that was too large, and makes the next batches smaller. The records have not
+    /// left the lane.
+    mutating func takeBack(_ batch: Batch) {
+        timers.prepend(contentsOf: batch.timers)
+        batchSize = max(batch.largestInputCount / 4, 1)
     }
 
     /// Runs as many of the next records and reminders one at a time as a batch of the previous owner can have had.
@@ -127,7 +136,7 @@ struct TenantLane: Sendable {
         var batch = Batch()
         batch.source = .lane(tenant)
         if kinds.contains(.calls) {
-            batch.calls = mailbox.dequeue(maximum: limits.maximumBatchRecords) { [tenant] in $0.tenant == tenant }
+            batch.calls = mailbox.dequeue(maximum: limit) { [tenant] in $0.tenant == tenant }
         }
         if kinds.contains(.records), conditions.mayConsumeRecords { batch.events = records.oldest(limit: limit) }
         if kinds.contains(.timers), conditions.mayFireTimers, !timers.isEmpty {

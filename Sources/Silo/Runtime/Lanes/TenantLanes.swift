@@ -15,6 +15,8 @@ import OrchestraKafka
 ///    batches take turns.
 /// 4. When the lane has caught up with the shared offsets, it is closed.
 ///
+/// A tenant also gets a lane if a batch would load or write too much for it. Its inputs then run in smaller batches.
+///
 /// Every commit records the offsets of all lanes. A record has been processed if it is before the offset of its
 /// tenant's lane, or, if the tenant has no lane, before the shared offset. Each record is therefore still processed
 /// exactly once, and the records of one tenant in one topic keep their order.
@@ -39,9 +41,9 @@ struct TenantLanes: Sendable {
 
     subscript(tenant: Tenant) -> TenantLane? { lanes[tenant] }
 
-    /// Adds a lane, unless its tenant has one.
+    /// Adds the lane of a tenant that has none. Shared batches have no inputs of the other tenants.
     mutating func open(_ lane: TenantLane) {
-        guard lanes[lane.tenant] == nil else { return }
+        precondition(lanes[lane.tenant] == nil, "A tenant cannot have two lanes in one partition.")
         lanes[lane.tenant] = lane
         batchOrder.append(lane.tenant)
         readOrder.append(lane.tenant)
@@ -58,8 +60,8 @@ struct TenantLanes: Sendable {
     }
 
     /// Closes the lanes that have caught up, and returns whether there were any.
-    mutating func closeFinished(at sharedOffsets: [String: Int64]) -> Bool {
-        let finished = Set(lanes.values.filter { $0.canClose(at: sharedOffsets) }.map(\.tenant))
+    mutating func closeFinished(at sharedOffsets: [String: Int64], mailbox: CallMailbox) -> Bool {
+        let finished = Set(lanes.values.filter { $0.canClose(at: sharedOffsets, mailbox: mailbox) }.map(\.tenant))
         for tenant in finished { lanes[tenant] = nil }
         batchOrder.removeAll(where: finished.contains)
         readOrder.removeAll(where: finished.contains)

@@ -13,6 +13,8 @@ struct BatchExecutor: Sendable {
         case blocked([GrainJob])
         /// The turns of some tenants are slow, and continue in the background.
         case split(TenantTurns.Results)
+        /// These tenants have written too much for one transaction, which all other tenants would have to wait for.
+        case oversized([Tenant])
         /// No turn has run, because decoding the record at this index needs the registry, which is unreachable.
         case undecoded(Int)
         /// No turn has run, because these grains must first be loaded from the local store.
@@ -57,8 +59,11 @@ struct BatchExecutor: Sendable {
         if let time = batch.finishedJobs?.first?.now { basis.advance(to: time) }
         let empty = basis.output(of: batch)
         let consumed = batch.recordCount + (batch.commitsPositions ? 1 : 0)
+        let canSplit = basis.splitTimeout != nil
         let conclude = { @Sendable [prepared] (jobs: [GrainJob]) -> Outcome in
             if jobs.indices.contains(where: { jobs[$0].blocked != nil }) { return .blocked(jobs) }
+            let oversized = canSplit ? BatchExecutor.oversizedTenants(of: jobs, in: batch, origin.limits) : []
+            guard oversized.isEmpty else { return .oversized(oversized) }
             var output = empty
             return .done(
                 Result { try output.assemble(jobs, prepared, consumed: consumed, origin: origin) }.map { output })
@@ -72,5 +77,15 @@ struct BatchExecutor: Sendable {
             results in
             results.slowTenants.isEmpty ? conclude(results.finishedJobs) : .split(results)
         }
+    }
+
+    private static func oversizedTenants(of jobs: [GrainJob], in batch: Batch, _ limits: GrainLimits) -> [Tenant] {
+        var sizes: [Tenant: Int] = [:]
+        for index in jobs.indices {
+            let tenant = Tenant(owning: jobs[index].grain.key)
+            if tenant != .none { sizes[tenant, default: 0] += jobs[index].outputSize }
+        }
+        return sizes.filter { $0.value > limits.maximumTenantOutputBytes && batch.canDivideInputs(of: $0.key) }.map(
+            \.key)
     }
 }

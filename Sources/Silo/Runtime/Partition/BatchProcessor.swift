@@ -94,8 +94,20 @@ final class BatchProcessor: PartitionComponent {
             requestTick()
             return rest.events.isEmpty && rest.calls.isEmpty ? nil : await runNow(rest, producer)
         case .notResident(let grains):
-            do { try await storage.load(grains) } catch { return error }
-            return await runNow(batch, producer)
+            // Finished jobs must not run again only because their grains were evicted in the meantime.
+            let canPostpone = partition.canSplit(batch) && batch.finishedJobs == nil
+            let skipped: Set<GrainID>
+            do {
+                skipped = try await storage.load(grains) { canPostpone && batch.canDivideInputs(of: $0) }
+            } catch {
+                return error
+            }
+            if skipped.isEmpty { return await runNow(batch, producer) }
+            postpone(Array(Set(skipped.map { Tenant(owning: $0.key) })), in: batch)
+            return nil
+        case .oversized(let tenants):
+            postpone(tenants, in: batch)
+            return nil
         case .done(.success(let output)): return await commit(output, batch: batch, producer: producer, epoch: epoch)
         // Every record type is registered before a partition is served, so only a bug in Orchestra leads here.
         case .done(.failure(let error)): return .closed("The batch cannot be encoded: \(error)")
@@ -219,6 +231,12 @@ final class BatchProcessor: PartitionComponent {
     }
 
     // MARK: Delays and failures
+
+    /// Leaves the inputs of tenants to smaller batches in their lanes.
+    private func postpone(_ tenants: [Tenant], in batch: Batch) {
+        context.metrics.splitBatches.increment()
+        partition.postpone(inputsOf: tenants.sorted { $0.name < $1.name }, in: batch).send()
+    }
 
     /// Postpones a batch because data that one of its turns needs cannot be read yet.
     private func wait(_ batch: Batch, for jobs: [GrainJob]) {

@@ -137,12 +137,7 @@ final class DurableGrainCalls: PartitionComponent {
                 try await wait.value()
                 hasWaited = true
             case .notResident:
-                do {
-                    try await storage.load([request.grain])
-                } catch {
-                    throw OrchestraError(
-                        .unavailable, "Could not load \(request.grain).", nextStep: "Try again.", cause: error)
-                }
+                try await load(for: request)
                 // The grain may have reminders.
                 requestTick()
             case .at(let record, let live, let claim, let lists):
@@ -181,6 +176,29 @@ final class DurableGrainCalls: PartitionComponent {
                 }
                 request.newerThan = UInt64(clamping: record?.version ?? 0)
             }
+        }
+    }
+
+    /// Loads the grain of a query. A tenant loads only a few at a time, because a grain can be large.
+    private func load(for query: GrainCallRequest) async throws(OrchestraError) {
+        func attempt() async -> Result<Void, KafkaError> {
+            do throws(KafkaError) {
+                // Another query may have loaded the grain while this one was waiting.
+                if !partition.state.isResident(query.grain) { try await storage.load([query.grain]) }
+                return .success(())
+            } catch {
+                return .failure(error)
+            }
+        }
+        let result: Result<Void, KafkaError>? =
+            if let tenant = query.queuingTenant { await context.queryQueues.run(for: tenant, attempt) } else {
+                await attempt()
+            }
+        switch result {
+        case .success: return
+        case nil: throw .late(query)
+        case .failure(let error):
+            throw OrchestraError(.unavailable, "Could not load \(query.grain).", nextStep: "Try again.", cause: error)
         }
     }
 

@@ -336,16 +336,33 @@ final class PartitionStorage: PartitionComponent {
 
     /// Makes grains resident. They stay resident until the caller next suspends, or until its batch has ended.
     ///
+    /// - Parameters:
+    ///   - grains: The grains to load.
+    ///   - isLimited: Returns whether to stop loading a tenant's grains after ``GrainLimits/maximumTenantLoadBytes``.
+    /// - Returns: The grains that were not loaded because of that limit.
     /// - Throws: ``KafkaError`` if the store fails or the partition's owner has changed.
-    func load(_ grains: some Collection<GrainID>) async throws(KafkaError) {
+    @discardableResult
+    func load(
+        _ grains: some Collection<GrainID>, limiting isLimited: @escaping @Sendable (Tenant) -> Bool = { _ in false }
+    ) async throws(KafkaError) -> Set<GrainID> {
         let grains = Array(grains)
         let claim = partition.claim
         for grain in grains { loading[grain, default: 0] += 1 }
         defer {
             for grain in grains { loading[grain] = loading[grain].flatMap { $0 > 1 ? $0 - 1 : nil } }
         }
+        let limit = partition.limits.maximumTenantLoadBytes
         let stored = try await use { store throws(StoreError) in
-            try grains.map { grain throws(StoreError) in try store.read(grain) }
+            var sizes: [Tenant: Int] = [:]
+            var stored: [StoredGrain] = []
+            for grain in grains {
+                let tenant = Tenant(owning: grain.key)
+                guard sizes[tenant, default: 0] < limit || !isLimited(tenant) else { continue }
+                let found = try store.read(grain)
+                sizes[tenant, default: 0] += found.size
+                stored.append(found)
+            }
+            return stored
         }
         var decoded: [[RestoredItem]] = []
         var failure: (any Error)?
@@ -362,12 +379,13 @@ final class PartitionStorage: PartitionComponent {
             throw partition.inputError ?? .closed("The partition has stopped serving.")
         }
         if let failure { throw discard(because: "A list cannot be decoded: \(failure)") }
-        for (grain, items) in zip(grains, decoded) {
+        for (grain, items) in zip(stored.map(\.id), decoded) {
             partition.state.load(grain, items)
             didUse(grain)
         }
-        context.metrics.loadedGrains.increment(by: Int64(grains.count))
+        context.metrics.loadedGrains.increment(by: Int64(stored.count))
         allowEviction()
+        return stored.count == grains.count ? [] : Set(grains).subtracting(stored.map(\.id))
     }
 
     /// Records that a grain was used, so that it is evicted after the others.
@@ -394,9 +412,9 @@ final class PartitionStorage: PartitionComponent {
         let (due, next) = try await use { store throws(StoreError) in
             try store.grains(dueBy: time, from: cursor, limit: PartitionStorage.dueGrainLimit)
         }
-        let missing = due.filter { !partition.state.isResident($0) }
-        if !missing.isEmpty { try await load(missing) }
-        partition.state.stored?.timerCursor = next
+        let missing = due.map(\.grain).filter { !partition.state.isResident($0) }
+        let skipped = missing.isEmpty ? [] : try await load(missing) { $0 != .none }
+        partition.state.stored?.timerCursor = due.first { skipped.contains($0.grain) }?.position ?? next
         requestTick()
     }
 

@@ -38,6 +38,8 @@ final class TurnExecutor: Sendable {
         /// Jobs that need a task of their own.
         var own: Deque<Int> = []
         var ownRunning = 0
+        /// The number of jobs that may run in their own tasks. It drops for the rest of a batch that overloads the silo.
+        var concurrency = 0
         var queueRunner = 0
         var remaining = 0
         var lastRunner = 0
@@ -93,6 +95,7 @@ final class TurnExecutor: Sendable {
             state.queue = Deque(state.jobs.indices)
             state.own = []
             state.ownRunning = 0
+            state.concurrency = concurrency
             state.remaining = state.jobs.count
             state.waiter = completion
             guard state.jobs.count == 1, state.jobs[0].inputs.count == 1 else { return startQueue(&state) }
@@ -170,6 +173,10 @@ final class TurnExecutor: Sendable {
         state.slots[index].runner = 0
         state.slots[index].turnStart = nil
         state.jobs[index].abandonTurn()
+        // Such a turn has waited for a thread behind the others. At the same concurrency, its retries would fail too.
+        if state.jobs[index].kind.environment.options.boundsItsWork {
+            state.concurrency = max(state.concurrency / 2, 1)
+        }
         if state.slots[index].runsInQueue {
             startQueue(&state)
         } else {
@@ -193,7 +200,7 @@ final class TurnExecutor: Sendable {
     }
 
     private func startOwn(_ state: inout State) {
-        while state.ownRunning < concurrency, let index = state.own.popFirst() {
+        while state.ownRunning < state.concurrency, let index = state.own.popFirst() {
             state.lastRunner += 1
             let runner = state.lastRunner
             state.ownRunning += 1

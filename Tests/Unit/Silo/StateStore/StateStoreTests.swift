@@ -32,7 +32,7 @@ import Testing
     }
 
     private func due(in store: StateStore, by milliseconds: Int64) throws -> [String] {
-        try store.grains(dueBy: time(milliseconds), from: TimerCursor(due: time(.min)), limit: 100).due.map(\.key)
+        try store.grains(dueBy: time(milliseconds), from: TimerCursor(due: time(.min)), limit: 100).due.map(\.grain.key)
     }
 
     @Test func keepsGrainsAndTheCheckpointAcrossRestarts() throws {
@@ -73,7 +73,7 @@ import Testing
         var cursor: TimerCursor? = TimerCursor(due: time(.min))
         while let position = cursor, position.due <= time(5) {
             let page = try store.grains(dueBy: time(5), from: position, limit: 3)
-            found = found + page.due
+            found = found + page.due.map(\.grain)
             cursor = page.next
         }
         #expect(found.count == 20 && Set(found).count == 20)

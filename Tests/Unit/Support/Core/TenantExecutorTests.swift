@@ -15,9 +15,9 @@ import Testing
         await withDiscardingTaskGroup { group in
             for _ in 0..<jobCount {
                 group.addTask(executorPreference: TenantExecutor(busy)) {
-hasBlocked.resolve(())
-Self.block(until: release)
-}
+                    hasBlocked.resolve(())
+                    Self.block(until: release)
+                }
             }
             await hasBlocked.value()
             let answer = await other.withOwnThreads { "ran" }

@@ -150,6 +150,10 @@ import Testing
                 splitCount += 1
                 return partition.split(batch, leavingBehind: slow, finishedJobs: rest, at: now.instant)
             }
+            let large = tenants.filter { batch.canDivideInputs(of: $0) && happens(oneIn: 4) }
+            if isDisturbed, basis.splitTimeout != nil, !large.isEmpty {
+                return partition.postpone(inputsOf: large, in: batch).send()
+            }
             var output = basis.output(of: batch)
             let consumed = batch.recordCount + (batch.commitsPositions ? 1 : 0)
             try output.assemble(jobs, prepared, consumed: consumed, origin: origin)

@@ -1,3 +1,4 @@
+import Foundation
 import OrchestraKafka
 import OrchestraRecords
 import OrchestraTestSupport
@@ -86,6 +87,54 @@ import Testing
             Sleeper.wake("~slow~refused")
             try await waitForLanesToClose(on: bench)
             #expect(await admission(of: "~slow~new") == nil)
+        }
+    }
+
+    // MARK: Large batches
+
+    private static let largeKeys = (0..<20).map { "~large~\($0)" }
+
+    /// Returns the highest number of large grains that one commit has changed.
+    private func largestCommit(on bench: PartitionBench) throws -> Int {
+        let versions = try TenantLaneTests.largeKeys.map {
+            bench.committed(try GrainID(type: Counter.type, key: $0))?.version
+        }
+        return Dictionary(grouping: versions) { $0 }.values.map(\.count).max() ?? 0
+    }
+
+    @Test func aTenantsLargeOutputIsDividedAmongTransactions() async throws {
+        let bench = try PartitionBench { $0.maximumTenantOutputBytes = 4_500 }
+        for key in TenantLaneTests.largeKeys { try bench.order("grow 1000", key: key) }
+        try bench.order("add 1", key: "~acme~counter")
+        try await bench.serve { bench in
+            try await waitForLanesToClose(on: bench)
+            #expect(try largestCommit(on: bench) <= 4)
+            #expect(bench.committed(try GrainID(type: Counter.type, key: "~acme~counter"))?.version == 1)
+        }
+    }
+
+    @Test(arguments: ["add 1000", "ring 1000"])
+    func aTenantsLargeGrainsAreLoadedAFewAtATime(order: String) async throws {
+        try await withTemporaryDirectory { directory in
+            let stores = LocalStores(directory: directory.path)
+            let isReminder = order.hasPrefix("ring")
+            let first = try PartitionBench(stores: stores)
+            for key in TenantLaneTests.largeKeys { try first.order(isReminder ? order : "grow 1", key: key) }
+            try await first.serveUntilIdle()
+            for key in TenantLaneTests.largeKeys where !isReminder { try first.order(order, key: key) }
+            first.clock.advance(.seconds(2))
+            let second = try PartitionBench(log: first.log, codec: first.codec, clock: first.clock, stores: stores) {
+                $0.maximumTenantLoadBytes = 1
+            }
+            try await second.serve { bench in
+                try await eventually("all grains have been loaded") {
+                    try TenantLaneTests.largeKeys.allSatisfy { key in
+                        bench.committed(try GrainID(type: Counter.type, key: key))?.version ?? 0 > 1
+                    }
+                }
+                #expect(try largestCommit(on: bench) < 10)
+                for key in TenantLaneTests.largeKeys { #expect(try await bench.total(key) == 1_000) }
+            }
         }
     }
 }

@@ -2,6 +2,7 @@ import OrchestraKafka
 import OrchestraRecords
 import OrchestraTestSupport
 import OrchestraTesting
+import Synchronization
 import Testing
 
 @testable import OrchestraCore
@@ -70,6 +71,44 @@ import Testing
                 try await OrchestraClient(handler: bench).grain(Sleeper.self, key: "paused").query(Total()).value == 1)
         }
         #expect(try bench.deadLetters.isEmpty)
+    }
+
+    /// The turns of such a grain time out only if the silo is overloaded.
+    @Test func turnsThatBoundTheirWorkAreRetriedWithLessConcurrency() async throws {
+        var options = GrainOptions()
+        options.boundsItsWork = true
+        let catalog = try GrainCatalog(
+            [HostedGrain(Sleeper.self, options: options)], codec: MemoryCodec(), limits: GrainLimits())
+        let keys = (0..<4).map { "overloaded-\($0)" }
+        let jobs = try keys.map { key in
+            let grain = try GrainID(type: Sleeper.type, key: key)
+            let record = ConsumedRecord(
+                topicPartition: TopicPartition(topic: "orders", partition: 0), offset: 0, timestamp: .now, key: [],
+                value: [])
+            let input = TurnInput(
+                source: .record(record), grain: grain, handler: .event(topic: "orders"),
+                payload: .event(order("sleep", key: key)))
+            return GrainJob(
+                grain: grain, kind: try #require(catalog.kinds[Sleeper.type]), committed: nil, live: nil,
+                inputs: [input], now: .now, sequence: 1)
+        }
+        let retryCount = Locked(0)
+        var clocks = Clocks.system
+        // Each retry begins with a backoff, which here lasts until the executor is cancelled.
+        clocks.sleep = { _ in
+            retryCount.use { $0 += 1 }
+            try await Task.sleep(for: .seconds(3_600))
+        }
+        let executor = TurnExecutor(for: .none, turnTime: .zero, concurrency: keys.count, clocks: clocks)
+        executor.start(jobs) { _ in }
+        try await eventually("all turns are suspended") {
+            Sleeper.gate.withLock { gate in keys.allSatisfy { gate[$0] != nil } }
+        }
+        #expect(executor.abandonOverdueTurns(at: .now).count == keys.count)
+        for key in keys { Sleeper.wake(key) }
+        try await eventually("a retry has begun") { executor.abandonedCount == 0 && retryCount.value > 0 }
+        #expect(retryCount.value == 1)
+        executor.cancel()
     }
 
     @Test func runsMoreGrainsThanConcurrencyLimit() async throws {

@@ -51,7 +51,8 @@ final class PartitionBench: Sendable {
         succession: TestOwnerFencing? = nil, lease: ServingLease? = nil, isAssigned: Bool = true,
         workflows: [any Workflow.Type] = [Summarize.self], agentPools: [String: AgentPool] = [:],
         calls: TestCalls = TestCalls(),
-        pace: RestoreThrottle? = nil, _ configure: (inout GrainLimits) -> Void = { _ in }, spans: SpanSink? = nil
+        pace: RestoreThrottle? = nil, stores: LocalStores? = nil, _ configure: (inout GrainLimits) -> Void = { _ in },
+        spans: SpanSink? = nil
     ) throws {
         self.log = log
         self.codec = codec
@@ -78,7 +79,7 @@ final class PartitionBench: Sendable {
             clocks: clock.clocks, time: time, tombstoneRetention: Topics.tombstoneRetention,
             restoreGate: AsyncSemaphore(limit: 1, on: QueueExecutor.tests),
             suspectGate: AsyncSemaphore(limit: 1, on: QueueExecutor.tests),
-            restoreThrottle: pace, logger: quiet)
+            stores: stores, restoreThrottle: pace, logger: quiet)
         // No other silo can take over the partition, so the default lease never expires.
         if lease == nil { context.lease.use { $0.renew(sentAt: clock.monotonic + .days(100_000)) } }
         runtime = PartitionRuntime(partition: partition, context: context)
