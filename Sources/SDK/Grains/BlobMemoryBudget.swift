@@ -21,10 +21,6 @@ package final class BlobMemoryBudget: Sendable {
         private let budget: BlobMemoryBudget
         private let holder: Holder
         private let loaded = Atomic(0)
-        /// The part of `loaded` that is not from blobs. It depends on other accounts, so the account's limit ignores it.
-        private let inline = Atomic(0)
-        /// Whether the account has a value that it could not count.
-        private let hasUncountedValue = Atomic(false)
 
         /// Opens an account for the work that a caller has asked for in a tenant.
         package init(in budget: BlobMemoryBudget, tenant: Tenant, caller: Caller) {
@@ -40,26 +36,11 @@ package final class BlobMemoryBudget: Sendable {
         /// Whether the account leaves enough for others to keep its blobs while it is idle. Idle accounts can keep half
         /// of each share.
         package var mayStayWhileIdle: Bool {
-            guard !hasUncountedValue.load(ordering: .relaxed) else { return false }
-            return isEmpty
+            isEmpty
                 || budget.state.withLock { state in
                     state.overdrawn[holder.tenant] != ObjectIdentifier(self)
                         && state.isWithin(budget.limit / 2, for: holder, adding: 0)
                 }
-        }
-
-        /// Counts a value that is already in memory, if it fits into the share of idle accounts. Otherwise the account may
-        /// not stay while it is idle.
-        package func countWhileIdle(_ size: Int) {
-            budget.state.withLock { state in
-                guard state.isWithin(budget.limit / 2, for: holder, adding: size) else {
-                    return hasUncountedValue.store(true, ordering: .relaxed)
-                }
-                guard state.overdrawn[holder.tenant] != ObjectIdentifier(self) else { return }
-                state.add(size, for: holder)
-                loaded.add(size, ordering: .relaxed)
-                inline.add(size, ordering: .relaxed)
-            }
         }
 
         /// Counts a blob that is about to be loaded, unless other accounts must close first.
@@ -94,7 +75,6 @@ package final class BlobMemoryBudget: Sendable {
             guard !isEmpty else { return }
             let waiters = budget.state.withLock { state in
                 let size = loaded.exchange(0, ordering: .relaxed)
-                inline.store(0, ordering: .relaxed)
                 if state.overdrawn[holder.tenant] == ObjectIdentifier(self) {
                     state.overdrawn[holder.tenant] = nil
                 } else {
@@ -110,7 +90,7 @@ package final class BlobMemoryBudget: Sendable {
             guard size > 0 else { return true }
             return try budget.state.withLock { state throws(OrchestraError) in
                 let earlier = loaded.load(ordering: .relaxed)
-                try budget.checkAccountSize(earlier - inline.load(ordering: .relaxed) + size)
+                try budget.checkAccountSize(earlier + size)
                 switch state.overdrawn[holder.tenant] {
                 case ObjectIdentifier(self): break
                 case _ where state.isWithin(budget.limit, for: holder, adding: size): state.add(size, for: holder)

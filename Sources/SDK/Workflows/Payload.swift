@@ -135,22 +135,3 @@ package struct Payload: Codable, Sendable, Hashable {
         }
     }
 }
-
-extension Payload {
-    /// The size up to which a value does not count toward a memory budget, in bytes.
-    static let negligibleSize = 1 << 10
-    /// The approximate memory that each element or member of a decoded value needs, in bytes.
-    private static let elementSize = 64
-
-    /// The approximate size of the value in memory when it has been decoded, in bytes.
-    ///
-    /// Many small objects need more than ten times as much memory as their text. Punctuation in strings also counts,
-    /// which errs on the safe side.
-    var estimatedMemorySize: Int {
-        guard isJSON else { return text.utf8.count }
-        let elementCount = text.utf8.count {
-            $0 == UInt8(ascii: ",") || $0 == UInt8(ascii: "{") || $0 == UInt8(ascii: "[")
-        }
-        return text.utf8.count + elementCount * Payload.elementSize
-    }
-}

@@ -144,12 +144,17 @@ struct WorkflowJournal {
     ///
     /// - Returns: The run and the version of its function.
     /// - Throws: ``OrchestraError`` if the catalog does not have the function, or if the input cannot be decoded.
+    ///   The code is ``SiloBlobs/memoryExhausted`` if the silo has no memory for the input now.
     func begin(
         _ name: String, id: String, _ catalog: WorkflowCatalog
     ) throws(OrchestraError) -> (run: WorkflowRun, version: Int) {
-        let (version, body) = try catalog.begin(name, version: origin.version, with: input)
         // The other requesters can change between replays, and the function must not see that.
         let caller = try Caller(encoded: origin.owner).changing { $0.otherRequesters = [] }.visiting(id)
+        // The function keeps its decoded input for as long as the run is cached.
+        let loadedValues = BlobMemoryBudget.Account(
+            in: catalog.blobs.memory, tenant: Tenant(owning: id), caller: caller)
+        try loadedValues.reserveForDecoding(input)
+        let (version, body) = try catalog.begin(name, version: origin.version, with: input)
         let run = WorkflowRun(
             body,
             environment: WorkflowEnvironment(
@@ -157,9 +162,8 @@ struct WorkflowJournal {
             startedAt: origin.startedAt,
             validator: ReplayValidator(recorded: steps, settledEvents: origin.settledEvents),
             seed: origin.continuations ^ seed << 32,
-            threads: catalog.hasThreads ? .pool(of: Tenant(owning: id)) : nil, watchdog: catalog.watchdog)
-        // The function keeps its decoded input for as long as the run is cached.
-        if input.text.utf8.count > Payload.negligibleSize { run.loadedValues.countWhileIdle(input.estimatedMemorySize) }
+            threads: catalog.hasThreads ? .pool(of: Tenant(owning: id)) : nil, watchdog: catalog.watchdog,
+            loadedValues: loadedValues)
         run.deliver(events)
         return (run, version)
     }

@@ -12,6 +12,7 @@ package final class SiloBlobs: Sendable {
     /// The code with which a run stops if the budget has no room for a value. The run must not wait, because it
     /// would keep its thread and its other values. It is dropped and replayed later instead.
     static let memoryExhausted = OrchestraError.Code(rawValue: "blobMemoryExhausted")
+    static let memoryExhaustedError = OrchestraError(memoryExhausted, "The silo has no memory left for large values.")
 
     /// The time for which a blob without references is kept.
     let gracePeriod: Duration
@@ -135,9 +136,7 @@ extension WorkflowContext {
         return try run.transfer(for: id) { [account = run.loadedValues] blobs throws(OrchestraError) in
             let size = try await blobs.info(of: reference.id).size
             if !isCounted.load(ordering: .relaxed) {
-                guard try account.reserveIfAvailable(size) else {
-                    throw OrchestraError(SiloBlobs.memoryExhausted, "The silo has no memory left for large values.")
-                }
+                guard try account.reserveIfAvailable(size) else { throw SiloBlobs.memoryExhaustedError }
                 isCounted.store(true, ordering: .relaxed)
             }
             return try await blobs.resolve(text)
@@ -146,8 +145,11 @@ extension WorkflowContext {
 
     func resolve(_ payload: Payload) throws -> Payload {
         let resolved = Payload(text: try resolve(payload.text), isJSON: payload.isJSON)
-        if resolved.isJSON, BlobReference(payload.text) != nil {
-            run.loadedValues.countWhileIdle(resolved.estimatedMemorySize - resolved.text.utf8.count)
+        guard BlobReference(payload.text) != nil else { return resolved }
+        do throws(OrchestraError) {
+            try run.loadedValues.reserveForDecoding(resolved, counted: resolved.text.utf8.count)
+        } catch  where error.code == SiloBlobs.memoryExhausted {
+            throw run.suspend(for: error)
         }
         return resolved
     }

@@ -90,6 +90,9 @@ struct RunSupervisor: Sendable {
             version = Int32(started.version)
             live = CachedRun(started.run)
             return live?.claim()
+        } catch  where error.code == SiloBlobs.memoryExhausted {
+            postpone(turn)
+            return nil
         } catch {
             try suspend(workflow, for: error, turn: &turn)
             return nil

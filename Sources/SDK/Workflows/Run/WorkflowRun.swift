@@ -67,18 +67,22 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
 
     /// Creates a run. The function starts with the first call of ``deliver(_:)``.
     ///
-    /// - Parameter seed: Varies the random numbers between executions of the same workflow.
+    /// `seed` varies the random numbers between executions of the same workflow. `loadedValues` is the account that has
+    /// counted the input, if there is one.
     init(
         _ body: @escaping WorkflowFunction.Body, environment: WorkflowEnvironment, startedAt: Timestamp,
-        validator: ReplayValidator, seed: Int = 0, threads: WorkflowThreads?, watchdog: WorkflowWatchdog = .realTime
+        validator: ReplayValidator, seed: Int = 0, threads: WorkflowThreads?, watchdog: WorkflowWatchdog = .realTime,
+        loadedValues: BlobMemoryBudget.Account? = nil
     ) {
         self.body = body
         self.environment = environment
         self.validator = validator
         self.threads = threads
         self.watchdog = watchdog
-        loadedValues = BlobMemoryBudget.Account(
-            in: environment.blobs.memory, tenant: Tenant(owning: environment.id), caller: environment.caller)
+        self.loadedValues =
+            loadedValues
+            ?? BlobMemoryBudget.Account(
+                in: environment.blobs.memory, tenant: Tenant(owning: environment.id), caller: environment.caller)
         now = startedAt
         random = fnv1a64(environment.id.utf8, seed: UInt64(truncatingIfNeeded: seed))
     }

@@ -38,13 +38,11 @@ import Testing
         withExtendedLifetime(accounts) {}
     }
 
-    @Test func decodedInputsCountTowardTheIdleShareOfTheirTenant() throws {
-        let accounts = try [account("evil"), account("evil"), account("acme")]
-        for account in accounts { account.countWhileIdle(80) }
-        #expect(accounts.map(\.mayStayWhileIdle) == [true, false, true])
-        #expect(try accounts[0].reserveIfAvailable(2_000), "an input does not count toward the limit of an account")
+    @Test func theDecodedSizeCountsElementsButNotPunctuationInStrings() {
         let objects = Payload(text: "[" + String(repeating: #"{"text":"a"},"#, count: 1_000) + "{}]", isJSON: true)
-        #expect(objects.estimatedMemorySize > 10 * objects.text.utf8.count)
+        #expect(objects.decodedSize > 10 * objects.text.utf8.count)
+        let string = Payload(text: #""a,b\",[{""#, isJSON: true)
+        #expect(string.decodedSize == string.text.utf8.count)
     }
 
     /// A silo's transfer blocks a thread, so it must not wait for the budget.

@@ -1,0 +1,44 @@
+import OrchestraCore
+import OrchestraGrains
+
+extension Payload {
+    /// The approximate memory that each element or member of a decoded value needs, in bytes.
+    private static let elementSize = 64
+
+    /// The approximate size of the value in memory when it has been decoded, in bytes. Many small objects need more than
+    /// ten times as much memory as their text.
+    var decodedSize: Int {
+        guard isJSON else { return text.utf8.count }
+        var elementCount = 0
+        var isInString = false
+        var isEscaped = false
+        for byte in text.utf8 {
+            switch byte {
+            case _ where isEscaped: isEscaped = false
+            case UInt8(ascii: "\\"): isEscaped = true
+            case UInt8(ascii: "\""): isInString.toggle()
+            case UInt8(ascii: ","), UInt8(ascii: "{"), UInt8(ascii: "["): if !isInString { elementCount += 1 }
+            default: break
+            }
+        }
+        return text.utf8.count + elementCount * Payload.elementSize
+    }
+}
+
+extension BlobMemoryBudget.Account {
+    /// The size up to which a decoded value does not count, in bytes. The number of cached runs limits such values.
+    private static let negligibleSize = 16 << 10
+
+    /// Counts the memory that a run needs for a decoded value.
+    ///
+    /// - Parameters:
+    ///   - value: The value that is about to be decoded.
+    ///   - counted: The number of its bytes that the account has already counted.
+    /// - Throws: ``OrchestraError`` with ``SiloBlobs/memoryExhausted`` if other accounts must close first, or with
+    ///   `tooLarge` if the account would exceed its limit.
+    func reserveForDecoding(_ value: Payload, counted: Int = 0) throws(OrchestraError) {
+        let size = value.decodedSize - counted
+        guard size > BlobMemoryBudget.Account.negligibleSize, try !reserveIfAvailable(size) else { return }
+        throw SiloBlobs.memoryExhaustedError
+    }
+}
