@@ -9,19 +9,30 @@ extension Payload {
     /// ten times as much memory as their text.
     var decodedSize: Int {
         guard isJSON else { return text.utf8.count }
-        var elementCount = 0
+        var text = text
+        return text.withUTF8 { $0.count + Payload.elementCount(inJSON: $0) * Payload.elementSize }
+    }
+
+    /// Counts the commas and the opening brackets that are outside strings.
+    private static func elementCount(inJSON bytes: UnsafeBufferPointer<UInt8>) -> Int {
+        let quote = UInt8(ascii: "\"")
+        let backslash = UInt8(ascii: "\\")
+        let separators = [",", "[", "{"].map(UInt8.init(ascii:))
+        var count = 0
         var isInString = false
-        var isEscaped = false
-        for byte in text.utf8 {
-            switch byte {
-            case _ where isEscaped: isEscaped = false
-            case UInt8(ascii: "\\"): isEscaped = true
-            case UInt8(ascii: "\""): isInString.toggle()
-            case UInt8(ascii: ","), UInt8(ascii: "{"), UInt8(ascii: "["): if !isInString { elementCount += 1 }
-            default: break
+        var index = 0
+        let end = bytes.count
+        // An iterator would take seconds for a large value in a debug build.
+        while index < end {
+            let byte = bytes[index]
+            index += byte == backslash ? 2 : 1
+            if byte == quote {
+                isInString.toggle()
+            } else if !isInString, separators.contains(byte) {
+                count += 1
             }
         }
-        return text.utf8.count + elementCount * Payload.elementSize
+        return count
     }
 }
 

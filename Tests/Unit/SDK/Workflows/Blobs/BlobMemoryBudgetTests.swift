@@ -38,6 +38,27 @@ import Testing
         withExtendedLifetime(accounts) {}
     }
 
+    @Test func inputsInRecordsCountTowardTheBudget() throws {
+        struct Holds: Workflow {
+            var items: [[String: Int]]
+
+            func run(_ context: WorkflowContext) async throws -> String { "\(items.count)" }
+        }
+        // The text of one input has 3 kB, and its decoded size is about 130 kB.
+        let input = try Payload(Holds(items: Array(repeating: [:], count: 1_000)))
+        let catalog = try WorkflowCatalog([Holds.self], hasThreads: false, blobs: SiloBlobs(memoryLimit: 400_000))
+        let origin = GetReplayOrigin.Reply(
+            version: 0, firstEntry: 0, settledEvents: 0, startedAt: .now, continuations: 0)
+        func begin(_ id: String) throws(OrchestraError) -> WorkflowRun {
+            try WorkflowJournal(origin, [.started(input: input)]).begin(Holds.name, id: id, catalog).run
+        }
+        let withinShareAndOverdrawn = try [begin("~evil~1"), begin("~evil~2")]
+        let error = #expect(throws: OrchestraError.self) { try begin("~evil~3") }
+        #expect(error?.code == SiloBlobs.memoryExhausted)
+        _ = try begin("~acme~1")
+        withExtendedLifetime(withinShareAndOverdrawn) {}
+    }
+
     @Test func theDecodedSizeCountsElementsButNotPunctuationInStrings() {
         let objects = Payload(text: "[" + String(repeating: #"{"text":"a"},"#, count: 1_000) + "{}]", isJSON: true)
         #expect(objects.decodedSize > 10 * objects.text.utf8.count)
