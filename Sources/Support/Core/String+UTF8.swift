@@ -89,3 +89,15 @@ extension String {
         return (String(scalars[..<index]), String(scalars[scalars.index(after: index)...]))
     }
 }
+
+extension String {
+    /// Whether the text is in Unicode's composed form (NFC). Two such strings are equal only if their bytes are.
+    ///
+    /// Check this for a name that grants access, because Swift treats all spellings of a text as equal.
+    package var isComposed: Bool {
+        var composed: [UInt8] = []
+        // This is the normalization that `==` uses. Foundation's differs for Hangul and for recent scripts.
+        _withNFCCodeUnits { composed.append($0) }
+        return composed.elementsEqual(utf8)
+    }
+}

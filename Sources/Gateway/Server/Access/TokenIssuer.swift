@@ -93,8 +93,10 @@ package final class TokenIssuer: Sendable {
         guard JSONValue.object(claims).jsonBytes.count <= TokenIssuer.maximumClaimsSize else {
             throw Access.unauthorized("The token's claims are larger than \(TokenIssuer.maximumClaimsSize) bytes.")
         }
+        // Another spelling of a group's name would be equal to it, although the issuer has a separate group for it.
+        let groups = Set(claims.texts("groups").filter(\.isComposed))
         return Principal(
-            .token, user: subject, tenant: tenant, groups: Set(claims.texts("groups")),
+            .token, user: subject, tenant: tenant, groups: groups,
             scopes: Set(scopes.compactMap(AccessScope.init)), claims: claims, expiresAt: end)
     }
 

@@ -1,4 +1,3 @@
-import Foundation
 package import OrchestraCore
 
 /// The id that a user has chosen for a new workflow.
@@ -23,9 +22,7 @@ package struct ChosenWorkflowID: Sendable {
     package init(_ key: String) throws(OrchestraError) {
         try ChosenWorkflowID.checkLength(of: key)
         let name = Tenant(owning: key).localName(of: key)
-        let isComposed =
-            name.utf8.allSatisfy { $0 < 0x80 } || name.precomposedStringWithCanonicalMapping.hasSameBytes(as: name)
-        guard isComposed else {
+        guard name.isComposed else {
             throw OrchestraError(
                 .invalidArgument, "The id \"\(name)\" is not in Unicode's composed form, so it can imitate another id.",
                 nextStep: "Normalize the id to NFC.")
