@@ -83,6 +83,16 @@ struct SignalInbox: Sendable {
     /// Reads all signals from the journal.
     func readAll(_ turn: Turn) throws -> [DeliverSignal] { try unread.map { try SignalInbox.read($0, turn) } }
 
+    /// Returns the sender of each signal.
+    func senders(_ turn: Turn) throws -> [Caller] { try readAll(turn).map { try Caller(encoded: $0.caller) } }
+
+    /// Removes the signals that were sent with one of the given API keys.
+    mutating func removeSignals(sentWith keyIDs: Set<String>, _ turn: Turn) throws {
+        guard !keyIDs.isEmpty else { return }
+        unread = try zip(unread, senders(turn)).filter { _, sender in sender.keyID.map(keyIDs.contains) != true }.map(
+            \.0)
+    }
+
     /// Writes the signals to a journal that has been emptied.
     ///
     /// - Parameter signals: The result of ``readAll(_:)``.

@@ -354,24 +354,20 @@ struct WorkflowExecution: Sendable {
     private mutating func mayBegin(_ workflow: WorkflowInstance, turn: inout Turn) async throws -> Bool {
         let isDelayedStart = workflow.startedAt > workflow.acceptedAt && hasNotBegun
         guard isDelayedStart, workflow.startedAt <= turn.now, !isCancelled else { return true }
-        let callers = try [workflow.access.owner()] + inbox.readAll(turn).map { try Caller(encoded: $0.caller) }
-        var isActive = true
+        let callers = try [workflow.access.owner()] + inbox.senders(turn)
+        let revoked: Set<String>
         do {
-            for key in Set(callers.compactMap(\.keyID)).sorted() where isActive {
-                isActive = try await turn.query(
-                    IsKeyActive(id: key, at: turn.now), of: IsKeyActive.grainType, key: IsKeyActive.grainKey,
-                    acrossTenants: true)
-            }
+            revoked = try await turn.revokedKeys(of: callers)
         } catch {
             // The silo that has the keys is unavailable.
             supervisor.checkAt = turn.now + .seconds(5)
             try scheduleCheck(&turn)
             return false
         }
-        if isActive { return true }
+        if revoked.isEmpty { return true }
         let reason =
             "The API key that started the workflow, or that sent it a signal, was revoked or has expired. "
-            + "Resume the workflow to run it anyway."
+            + "Resume the workflow to run it anyway, without the signals of such keys."
         try supervisor.suspend(
             workflow, with: Suspension(code: OrchestraError.Code.unauthorized.rawValue, message: reason), turn: &turn)
         supervisor.checkAt = nil
@@ -390,7 +386,12 @@ struct WorkflowExecution: Sendable {
             return try await advance(&workflow, with: [.completion(completion)], turn: &turn, isCheck: true)
         }
         guard supervisor.suspension != nil else { return nil }
-        if hasNotBegun, turn.identity.authority == .user { try workflow.access.recordLateStart(by: turn.identity) }
+        if hasNotBegun {
+            // A message runs under the identity of its sender, which may have been revoked because of its rights.
+            let revoked = try await turn.revokedKeys(of: inbox.senders(turn))
+            try inbox.removeSignals(sentWith: revoked, turn)
+            if turn.identity.authority == .user { try workflow.access.recordLateStart(by: turn.identity) }
+        }
         return try await advance(&workflow, with: [], turn: &turn, isCheck: true)
     }
 
