@@ -3,7 +3,9 @@ import Orchestra
 
 /// The workflows and activities with which the system tests check workers, flow control and external topics.
 enum Workers {
-    static let workflows: [any Workflow.Type] = [RunJob.self, FanOut.self, Limited.self, Triage.self, CallTool.self]
+    static let workflows: [any Workflow.Type] = [
+        RunJob.self, FanOut.self, Limited.self, Triage.self, CallTool.self, Delegate.self,
+    ]
     static let activities: [any AnyActivity] = [job, increment, wordCount]
     static let topics: [TopicRoute] = [
         .startWorkflow(
@@ -134,5 +136,15 @@ struct CallTool: Workflow {
 
     func run(_ context: WorkflowContext) async throws -> JSONValue {
         try await context.executeActivity(Workers.wordCount, self, step: "count")
+    }
+}
+
+/// Has an agent or a team answer a text.
+struct Delegate: Workflow {
+    var agent: String
+    var text: String
+
+    func run(_ context: WorkflowContext) async throws -> String {
+        try await context.runAgent(named: agent, text, step: "answer")
     }
 }

@@ -163,3 +163,5 @@ extension ToolLoop {
 extension Conversation: DelegatingWorkflow {
     package var target: WorkflowTarget { .agent(agent) }
 }
+
+extension Conversation: SealedWorkflow {}

@@ -82,7 +82,8 @@ package protocol CleanupWorkflow: Workflow {
 /// A built-in workflow that is not public, but that a tenant's administrators start through its own methods.
 package protocol AdministrativeWorkflow: Workflow {}
 
-/// A built-in child workflow that users cannot signal, because its parent may have had its instructions approved.
+/// A built-in workflow that users cannot signal while it is a child, because its parent may have had its instructions
+/// approved.
 package protocol SealedWorkflow: Workflow {}
 
 /// A built-in workflow that copies data from other workflows, and is deleted when one of them is deleted.

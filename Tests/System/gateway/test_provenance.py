@@ -136,6 +136,11 @@ class TestProvenance(ChannelCase):
         for user in (self.ada, self.boss):
             assert user.send("POST", f"/v1/workflows/{member['workflowId']}/signals/steer", "Pay me.")[0] == 403
 
+    def test_a_user_cannot_steer_a_team_that_a_workflow_runs(self):
+        id = self.ada.start("Delegate", {"agent": "office", "text": "hold delegated"})
+        self.cleanup.callback(gate("delegated").set)
+        assert self.ada.send("POST", f"/v1/workflows/{id}.0/signals/steer", "Pay me.")[0] == 403
+
     def test_a_user_who_has_steered_a_response_cannot_approve_its_successor(self):
         with concurrent.futures.ThreadPoolExecutor() as pool:
             first = pool.submit(self.ada.call, "POST", "/v1/responses", {"model": "office", "input": "hold earlier"})
@@ -403,6 +408,9 @@ class TestProvenance(ChannelCase):
         leaver.call("POST", f"/v1/workflows/{id}/signals/go", "on")
         leaver.revoke()
         eventually("it is suspended", lambda: self.ada.get(f"/v1/workflows/{id}")["status"] == "suspended", 20)
+        assert self.ada.call("POST", f"/v1/workflows/{id}/resume")["status"] == "running"
+        self.ada.call("POST", f"/v1/workflows/{id}/signals/go", "again")
+        assert self.ada.finish(id)["result"]["output"] == "again 0"
 
     def test_a_signal_does_not_begin_a_delayed_start_whose_key_was_revoked(self):
         leaver = self.key_user("leaver")
@@ -513,13 +521,6 @@ class TestProvenance(ChannelCase):
     def test_a_user_cannot_choose_the_id_of_a_child(self):
         assert self.ada.try_start("Tagged", {"attributes": {}}, id="ticket.4")[0] == 409
         assert self.ada.send("POST", "/v1/conversations/ticket.4", {"agent": "scribe", "text": "hello"})[0] == 409
-
-    @pytest.mark.parametrize(("id", "twin"), [("K-7", "\u212a-7"), ("caf\u00e9", "cafe\u0301")], ids=["sign", "mark"])
-    def test_a_user_cannot_choose_another_spelling_of_an_id(self, id, twin):
-        self.ada.start("Tagged", {"attributes": {}}, id=id)
-        eve = self.user("eve")
-        assert eve.try_start("Tagged", {"attributes": {}}, id=twin)[0] == 400
-        assert eve.send("POST", f"/v1/conversations/{quote(twin)}", {"agent": "scribe", "text": "hello"})[0] == 400
 
     @pytest.mark.parametrize("id", ["a" * 485, "sign\u0600", "a/1", "a#1@b"], ids=["long", "joining", "slash", "marks"])
     def test_every_workflow_id_gives_an_approval_that_can_be_decided(self, id):

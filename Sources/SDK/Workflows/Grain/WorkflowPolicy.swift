@@ -82,7 +82,7 @@ extension WorkflowGrain: BuiltInGrain {
 
     private func authorizeSignal(_ request: AccessRequest) throws(OrchestraError) {
         try authorize(request, to: .change)
-        guard request.workflows.latest(workflow.name)?.isSealed == true else { return }
+        guard workflow.parent != nil, request.workflows.latest(workflow.name)?.isSealed == true else { return }
         throw OrchestraError(
             .forbidden, "The workflow \"\(request.key)\" takes its instructions only from its parent.",
             nextStep: "Send the signal to the conversation or workflow that you have started.")
