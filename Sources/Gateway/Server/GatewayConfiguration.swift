@@ -120,6 +120,8 @@ package struct GatewayLimits: Sendable, Hashable {
     /// The maximum total size of the messages that wait for WebSocket clients to read them. Beyond it, a client that
     /// would add more is disconnected.
     package var maximumUnsentSocketBytes = 256 << 20
+    /// The maximum total size of the incomplete and unhandled messages from WebSocket clients.
+    package var maximumBufferedSocketInput = 64 << 20
     /// The maximum size of a message from a WebSocket client.
     package var maximumSocketMessageSize = 256 << 10
     /// The maximum number of requests per second from each caller, or `nil` for no limit.

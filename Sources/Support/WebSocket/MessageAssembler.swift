@@ -13,6 +13,11 @@ struct MessageAssembler {
     private let expectsMask: Bool
     private let maximumSize: Int
     private var partial: (isText: Bool, bytes: ByteBuffer)?
+    /// The limits of an untrusted peer.
+    var limiter: InputLimiter?
+
+    /// The size of the fragments that have arrived of an incomplete message.
+    var partialSize: Int { partial?.bytes.readableBytes ?? 0 }
 
     init(expectsMask: Bool, maximumSize: Int) {
         self.expectsMask = expectsMask
@@ -24,7 +29,10 @@ struct MessageAssembler {
     /// - Throws: The status with which the connection must be failed.
     mutating func next(from input: inout ByteBuffer) throws(WebSocket.Closed) -> Event? {
         while let frame = try readFrame(from: &input) {
-            if let event = try event(for: frame) { return event }
+            try limiter?.countFrame(payloadSize: frame.length)
+            guard let event = try event(for: frame) else { continue }
+            if case .message = event { limiter?.countMessage() }
+            return event
         }
         return nil
     }

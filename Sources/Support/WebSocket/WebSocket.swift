@@ -107,8 +107,9 @@ public struct WebSocket: Sendable {
     /// - Parameters:
     ///   - key: The request's `Sec-WebSocket-Key`.
     ///   - subprotocol: The subprotocol that the server has selected, if any.
+    ///   - limiter: The limits of the client's input. By default, only the size of a message is limited.
     package static func accept(
-        _ channel: any Channel, key: String, subprotocol: String?, maximumMessageSize: Int
+        _ channel: any Channel, key: String, subprotocol: String?, maximumMessageSize: Int, limiter: InputLimiter? = nil
     ) async throws -> WebSocket {
         let response =
             ["HTTP/1.1 101 Switching Protocols", "Sec-WebSocket-Accept: \(acceptValue(for: key))"]
@@ -116,7 +117,8 @@ public struct WebSocket: Sendable {
         return try await channel.eventLoop.submit {
             let tls = try? channel.pipeline.syncOperations.handler(type: TLSHandler.self)
             return try WebSocket(
-                channel, at: tls.map { .after($0) } ?? .first, WebSocketHandler(.server, maximumMessageSize),
+                channel, at: tls.map { .after($0) } ?? .first,
+                WebSocketHandler(.server, maximumMessageSize, limiter: limiter),
                 handshake: response)
         }.get()
     }

@@ -45,9 +45,10 @@ final class WebSocketHandler: ChannelDuplexHandler {
     /// The number of intervals in which the write buffer has not shrunk, and its size.
     private var stall = (intervals: 0, bytes: 0)
 
-    init(_ role: Role, _ maximumMessageSize: Int) {
+    init(_ role: Role, _ maximumMessageSize: Int, limiter: InputLimiter? = nil) {
         isClient = role != .server
         assembler = MessageAssembler(expectsMask: !isClient, maximumSize: maximumMessageSize)
+        assembler.limiter = limiter
         if case .client(let accept) = role { state = .handshaking(accept: accept, unsent: []) }
     }
 
@@ -157,6 +158,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
     // MARK: Helpers
 
     private func processInput() {
+        defer { reserveBufferedInput() }
         if case .handshaking(let accept, let unsent) = state { readHandshake(expecting: accept, unsent) }
         while case .open = state, receiver != nil {
             do throws(WebSocket.Closed) {
@@ -173,6 +175,12 @@ final class WebSocketHandler: ChannelDuplexHandler {
                 close(error)
             }
         }
+    }
+
+    private func reserveBufferedInput() {
+        let size = input.readableBytes + assembler.partialSize
+        guard case .open = state, assembler.limiter?.setBufferedSize(size) == false else { return }
+        close(WebSocket.Closed(code: 1_013, reason: "Too many messages are incomplete. Reconnect and try again."))
     }
 
     /// Returns the status for a connection that has ended. A close frame can still be among the unread input.
@@ -211,6 +219,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
     /// Drops the connection of a peer that has stopped reading or responding. Otherwise it sends a ping.
     private func checkPeer(_ context: ChannelHandlerContext) {
         guard case .open = state else { return drop("The handshake timed out.") }
+        assembler.limiter?.countInterval()
         let buffered = (try? context.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
         stall = (buffered > 0 && buffered >= stall.bytes ? stall.intervals + 1 : 0, buffered)
         // A pong cannot arrive while this side is not reading.
@@ -235,6 +244,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
             for (_, sender) in unsent { sender.resume(returning: .failure(status)) }
         }
         input = ByteBuffer()
+        assembler.limiter?.setBufferedSize(0)
         receiver.take()?.resume(returning: .failure(status))
     }
 }

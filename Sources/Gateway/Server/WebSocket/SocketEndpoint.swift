@@ -13,12 +13,14 @@ struct SocketEndpoint: Sendable {
     private let connections: ConcurrencyLimiter
     private let streams: ConcurrencyLimiter
     private let unsentBytes: ConcurrencyLimiter
+    private let bufferedInput: ConcurrencyLimiter
 
     init(_ services: UserServices) {
         self.services = services
         connections = ConcurrencyLimiter(maximumCount: services.limits.maximumSockets)
         streams = ConcurrencyLimiter(maximumCount: services.limits.maximumSocketStreams)
         unsentBytes = ConcurrencyLimiter(maximumCount: services.limits.maximumUnsentSocketBytes)
+        bufferedInput = ConcurrencyLimiter(maximumCount: services.limits.maximumBufferedSocketInput)
     }
 
     func connect(_ request: Request, _ context: Routes.Context) async throws -> Response {
@@ -29,9 +31,14 @@ struct SocketEndpoint: Sendable {
                 "Offer \(SocketEndpoint.subprotocol), or no subprotocol.")
         }
         let slot = try StreamSlot(connections, context.holder, inputSize: 0)
+        let limiter = InputLimiter { [holder = context.holder] change in
+            guard change < 0 else { return bufferedInput.acquire(change, for: holder) }
+            bufferedInput.release(-change, for: holder)
+            return true
+        }
         return try await request.upgrade(
             context, subprotocol: offered.isEmpty ? nil : SocketEndpoint.subprotocol,
-            maximumMessageSize: services.limits.maximumSocketMessageSize
+            maximumMessageSize: services.limits.maximumSocketMessageSize, limiter: limiter
         ) { socket in
             defer { withExtendedLifetime(slot) {} }
             await SocketConnection(
@@ -46,7 +53,7 @@ extension Request {
     ///
     /// - Throws: ``Problem`` 426 if the request is not a valid upgrade request.
     fileprivate func upgrade(
-        _ context: Routes.Context, subprotocol: String?, maximumMessageSize: Int,
+        _ context: Routes.Context, subprotocol: String?, maximumMessageSize: Int, limiter: InputLimiter? = nil,
         serve: @escaping @Sendable (WebSocket) async -> Void
     ) async throws -> Response {
         guard method == .get, headers[.upgrade]?.lowercased() == "websocket",
@@ -63,7 +70,8 @@ extension Request {
             return response
         }
         let socket = try await WebSocket.accept(
-            context.channel, key: key, subprotocol: subprotocol, maximumMessageSize: maximumMessageSize)
+            context.channel, key: key, subprotocol: subprotocol, maximumMessageSize: maximumMessageSize,
+            limiter: limiter)
         // The socket has sent the real response. This one only gives the connection a task and a status in the metrics.
         return Response(
             status: .switchingProtocols,
