@@ -15,6 +15,8 @@ import OrchestraTransport
 ///   still buffered after it has been written.
 /// - It adds a body to the 400 response for bytes that are not HTTP.
 /// - It fails a request body that does not arrive in time. The endpoint that reads the body returns that error.
+/// - It fails a body that arrives in too many small chunks, each of which costs time on an event loop that all
+///   connections share.
 /// - It prevents one address from using nearly all connections.
 ///
 /// The handler is confined to its channel's event loop.
@@ -31,6 +33,10 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
 
     /// The number of bytes that must arrive within the body timeout for the timeout to restart.
     private static let minimumProgress = 4 << 20
+    /// The number of chunks that a body can have regardless of their size.
+    private static let freeChunks = 1_024
+    /// The number of bytes that allow one more chunk.
+    private static let bytesPerChunk = 512
 
     private let maximumBodySize: Int
     private let bodyTimeout: Duration
@@ -47,6 +53,9 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     private var bodyEnd: Scheduled<Void>?
     /// The number of body bytes that have arrived since the timer was set.
     private var progress = 0
+    /// The number of chunks and bytes of the current body. They also count everything after the last response.
+    private var received = (chunks: 0, bytes: 0)
+    private var hasTooManyChunks = false
     /// The number of responses that have not been completely sent.
     private var unsentResponses = 0
     /// The close operation to perform after all responses have been sent.
@@ -66,11 +75,14 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        let part = unwrapInboundIn(data)
+        count(part, context: context)
         // Read and discard data after the last response, so that the peer is not reset before it reads the response.
-        guard !isClosing else { return }
-        switch unwrapInboundIn(data) {
+        guard !isClosing, !hasTooManyChunks else { return }
+        switch part {
         case .head(let head):
             isReceiving = true
+            received = (chunks: 0, bytes: 0)
             if head.headerFields[.expect]?.lowercased() == "100-continue",
                 head.headerFields[.contentLength].flatMap({ Int($0) }) ?? 0 <= maximumBodySize
             {
@@ -82,6 +94,24 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
         case .end: hasReceived()
         }
         context.fireChannelRead(data)
+    }
+
+    /// Fails a body that has too many chunks, and drops the connection if the peer keeps sending them.
+    private func count(_ part: HTTPRequestPart, context: ChannelHandlerContext) {
+        received.chunks += 1
+        if case .body(let chunk) = part { received.bytes += chunk.readableBytes }
+        let excess = received.chunks - received.bytes / ConnectionHandler.bytesPerChunk - ConnectionHandler.freeChunks
+        guard excess > 0 else { return }
+        if !exchange(&hasTooManyChunks, with: true) { context.fireErrorCaught(ConnectionHandler.smallChunks) }
+        if excess == ConnectionHandler.freeChunks { context.close(promise: nil) }
+    }
+
+    private static var smallChunks: Problem {
+        var problem = Problem(
+            .badRequest, code: "invalidArgument", detail: "The request body has too many small chunks.",
+            nextStep: "Send chunks of at least \(bytesPerChunk) bytes.")
+        problem.closesConnection = true
+        return problem
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
