@@ -38,6 +38,8 @@ package struct GetEvents: GrainQuery {
 struct WorkflowEvents {
     /// The maximum number of journal events in one reply.
     private static let maximumCount = 500
+    /// The approximate size at which a reply ends, in bytes. A gateway keeps one reply for each of its streams.
+    private static let maximumSize = 64 << 10
     /// The maximum size of a step output that an event includes, in bytes.
     private static let maximumOutput = 16 << 10
 
@@ -89,12 +91,14 @@ struct WorkflowEvents {
         if cursor.run != run || cursor.entries > elements.count { cursor.entries = 0 }
         cursor.run = run
         var events: [GetEvents.Event] = []
+        var size = 0
         // Some entries, such as the results that a fork inherits, produce no event.
         for element in elements.dropFirst(cursor.entries) {
-            guard events.count < WorkflowEvents.maximumCount else { break }
+            guard events.count < WorkflowEvents.maximumCount, size < WorkflowEvents.maximumSize else { break }
             cursor.entries += 1
             guard let event = event(for: try JournalEntry(json: element)) else { continue }
             events.append(GetEvents.Event(id: cursor.description, event))
+            size += min(element.count, WorkflowEvents.maximumOutput)
         }
         let isAtEnd = cursor.entries >= elements.count
         let workflow = API.Workflow(snapshot)

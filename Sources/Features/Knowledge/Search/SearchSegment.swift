@@ -116,7 +116,11 @@ final class SearchSegment: Sendable {
         self.offsets = offsets + [Int32(postings.count)]
         self.postings = postings
         totalLength = occurrences.count
-        size = textBytes + stored.count * 400 + vectors.count + terms.capacity * 12 + postings.capacity * 8
+        let metadataBytes = stored.lazy.flatMap(\.metadata).reduce(0) {
+            $0 + $1.key.utf8.count + $1.value.utf8.count + 64
+        }
+        let documentBytes = stored.reduce(metadataBytes) { $0 + $1.id.utf8.count + 400 }
+        size = textBytes + documentBytes + vectors.count + terms.capacity * 12 + postings.capacity * 8
     }
 
     fileprivate func postings(of term: Int64) -> ArraySlice<Posting> {
