@@ -56,7 +56,10 @@ struct FairQueue<Element: Sendable>: Sendable {
         }
     }
 
-    mutating func popFirst() -> Element? {
+    /// Removes the next element of the tenants for which `isEligible` returns `true`. The others lose their turn.
+    mutating func popFirst(where isEligible: (Tenant) -> Bool = { _ in true }) -> Element? {
+        guard let place = tenants.order.firstIndex(where: isEligible) else { return nil }
+        for _ in 0..<place { tenants.order.append(tenants.order.removeFirst()) }
         guard let element = tenants.popFirst({ ($0.popFirst(), $0.isEmpty) }) else { return nil }
         count -= 1
         return element

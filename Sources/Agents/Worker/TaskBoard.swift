@@ -48,6 +48,7 @@ package struct TaskBoard: Sendable {
         /// The generation of the agent's ``AdaptiveLimit`` when the record was dequeued.
         fileprivate var generation = 0
 
+        fileprivate var tenant: Tenant { Tenant(owning: task?.workflowId ?? "") }
         fileprivate var crashes: Int32 { task?.crashes ?? 0 }
         var isSuspect: Bool { crashes >= Quarantine<Ticket>.threshold }
         /// For a suspect's last attempt, the time for which no other task must have started before it starts.
@@ -80,8 +81,29 @@ package struct TaskBoard: Sendable {
     struct AgentState {
         fileprivate var queue = FairQueue<Ticket>()
         fileprivate(set) var limit: AdaptiveLimit
-        fileprivate(set) var active = 0
+        private(set) var active = 0
         fileprivate var writing = 0
+        /// The number of slots that each tenant occupies. Tasks without a tenant are not counted.
+        private var activeByTenant: [Tenant: Int] = [:]
+
+        init(limit: AdaptiveLimit) { self.limit = limit }
+
+        /// The number of slots that one tenant can occupy. The others keep its long tasks from stopping all other tenants.
+        private var tenantLimit: Int { limit.current < 4 ? limit.current : limit.current - max(limit.current / 8, 1) }
+
+        /// Removes the next ticket whose tenant has not reached its limit.
+        fileprivate mutating func popFirst() -> Ticket? {
+            queue.popFirst { [activeByTenant, tenantLimit] in activeByTenant[$0, default: 0] < tenantLimit }
+        }
+
+        /// Records that a ticket has taken a slot, with a `change` of 1, or has freed it, with -1.
+        fileprivate mutating func changeActive(by change: Int, for ticket: Ticket) {
+            active += change
+            let tenant = ticket.tenant
+            guard tenant != .none else { return }
+            let count = activeByTenant[tenant, default: 0] + change
+            activeByTenant[tenant] = count == 0 ? nil : count
+        }
 
         fileprivate var hasFreeSlot: Bool {
             active < limit.current && active + writing < limit.current * TaskBoard.maximumUnwritten
@@ -201,7 +223,7 @@ package struct TaskBoard: Sendable {
         guard !ticket.isSuspect else { return quarantine.append(ticket, crashes: ticket.crashes) }
         let task = ticket.task
         agentStates[ticket.agent]?.queue.append(
-            ticket, tenant: Tenant(owning: task?.workflowId ?? ""), priority: task?.priority ?? 0,
+            ticket, tenant: ticket.tenant, priority: task?.priority ?? 0,
             key: task?.fairnessKey ?? "")
     }
 
@@ -218,11 +240,11 @@ package struct TaskBoard: Sendable {
     /// - Parameter agent: The agent's name, or `nil` for the records that belong to no agent of this worker.
     package mutating func dequeue(for agent: String? = nil) -> Ticket? {
         guard !isHoldingTasks, agentStates[agent]?.hasFreeSlot == true,
-            var ticket = quarantine.start(where: { $0.agent == agent }) ?? agentStates[agent]?.queue.popFirst()
+            var ticket = quarantine.start(where: { $0.agent == agent }) ?? agentStates[agent]?.popFirst()
         else { return nil }
         waitingBytes -= TaskBoard.size(ticket)
         backlog[agent] = backlog[agent].flatMap { $0 > 1 ? $0 - 1 : nil }
-        agentStates[agent]?.active += 1
+        agentStates[agent]?.changeActive(by: 1, for: ticket)
         ticket.generation = agentStates[agent]?.limit.generation ?? 0
         running[ticket.record.topicPartition, default: [:]][ticket.record.offset] =
             ticket.isSuspect ? .probation : .active
@@ -238,8 +260,8 @@ package struct TaskBoard: Sendable {
         case nil: return
         case .probation:
             endProbation(of: ticket)
-            agentStates[ticket.agent]?.active -= 1
-        case .active: agentStates[ticket.agent]?.active -= 1
+            agentStates[ticket.agent]?.changeActive(by: -1, for: ticket)
+        case .active: agentStates[ticket.agent]?.changeActive(by: -1, for: ticket)
         case .writing: agentStates[ticket.agent]?.writing -= 1
         case .observing: break
         }

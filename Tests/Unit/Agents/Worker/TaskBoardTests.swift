@@ -39,6 +39,26 @@ struct TaskBoardTests {
         return AgentTask(taskId: "w/0", workflowId: "w", agent: agent, input: "", createdAt: now, deadline: now)
     }
 
+    @Test(arguments: [(3, 3), (4, 3), (64, 56)])
+    func aTenantLeavesSlotsToOthers(slots: Int, share: Int) throws {
+        var board = TaskBoard(limits: .init(), agents: ["agent": slots])
+        board.assign([Self.place])
+        func add(_ offsets: Range<Int64>, for workflow: String) {
+            var task = task("agent")
+            task.workflowId = workflow
+            for offset in offsets { board.add(record(offset), task: task) }
+        }
+        add(0..<100, for: "~busy~w")
+        let running = (0..<100).compactMap { _ in board.dequeue(for: "agent") }
+        #expect(running.count == share)
+        add(100..<200, for: "without a tenant")
+        let others = (0..<100).compactMap { _ in board.dequeue(for: "agent") }
+        #expect(others.count == slots - share)
+        for ticket in running.prefix(2) { board.finish(ticket, isDone: true) }
+        let next = Set((0..<2).compactMap { _ in board.dequeue(for: "agent")?.task?.workflowId })
+        #expect(next == ["~busy~w", "without a tenant"])
+    }
+
     @Test("reading pauses only when every agent's queue is full")
     func queues() {
         let limits = TaskBoard.Limits(window: 100, waitingRecords: 2, waitingBytes: 1 << 20)
