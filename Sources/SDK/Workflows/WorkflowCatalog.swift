@@ -97,7 +97,7 @@ package final class WorkflowCatalog: Sendable {
         options.handlesPoisonMessages = true
         options.publishesToAllStreams = true
         options.additionalStreams = taskStreams
-        if hasThreads { options.preferredExecutor = { WorkflowThreads.pool(of: $0) } }
+        if hasThreads { options.preferredExecutor = WorkflowThreads.pool(of: .none) }
         options.dependency = self
         var blobOptions = GrainOptions(essentialCommands: BlobRecord.essentialCommands.union([BlobUsage.Add.name]))
         blobOptions.dependency = self

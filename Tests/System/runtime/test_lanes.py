@@ -1,5 +1,6 @@
 """Tests that the slow turns of one tenant do not stop the other tenants of its partition."""
 
+import datetime
 import os
 
 import pytest
@@ -25,6 +26,16 @@ def assert_nothing_is_lost_or_repeated(slow, other, large, other_count):
     tell(other)
     eventually("the last command has arrived", lambda: count(other) > other_count)
     assert [count(slow), count(other)] == [SLOW_TURNS, other_count + 1]
+
+
+def test_functions_that_wait_for_their_tenants_turns_do_not_deadlock(clusters):
+    cluster = clusters.start(partitions=1, settings=SETTINGS)
+    user = key_user(cluster, "ada", SCOPES, "--tenant", "acme")
+    # Each function blocks a thread while it stores its output, which takes commands to the tenant's grains.
+    soon = (datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=3)).isoformat()
+    ids = [user.start("Inflate", {"size": 800_000 + number}, startAt=soon) for number in range(40)]
+    assert {user.finish(id)["status"] for id in ids} == {"completed"}
+    assert "A workflow is suspended" not in cluster.log("silo-1")
 
 
 @pytest.mark.slow

@@ -55,6 +55,7 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     private var progress = 0
     /// The number of chunks and bytes of the current body. They also count everything after the last response.
     private var received = (chunks: 0, bytes: 0)
+    private var isChunked = false
     private var hasTooManyChunks = false
     /// The number of responses that have not been completely sent.
     private var unsentResponses = 0
@@ -83,6 +84,7 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
         case .head(let head):
             isReceiving = true
             received = (chunks: 0, bytes: 0)
+            isChunked = head.headerFields[.contentLength] == nil
             if head.headerFields[.expect]?.lowercased() == "100-continue",
                 head.headerFields[.contentLength].flatMap({ Int($0) }) ?? 0 <= maximumBodySize
             {
@@ -98,6 +100,7 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
 
     /// Fails a body that has too many chunks, and drops the connection if the peer keeps sending them.
     private func count(_ part: HTTPRequestPart, context: ChannelHandlerContext) {
+        guard isChunked || isClosing else { return }
         received.chunks += 1
         if case .body(let chunk) = part { received.bytes += chunk.readableBytes }
         let excess = received.chunks - received.bytes / ConnectionHandler.bytesPerChunk - ConnectionHandler.freeChunks
@@ -109,12 +112,14 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     private static var smallChunks: Problem {
         var problem = Problem(
             .badRequest, code: "invalidArgument", detail: "The request body has too many small chunks.",
-            nextStep: "Send chunks of at least \(bytesPerChunk) bytes.")
+            nextStep: "Send chunks of at least 1 KiB, or send a Content-Length.")
         problem.closesConnection = true
         return problem
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
+        // A chunk that spans two reads arrives as two parts.
+        if !hasTooManyChunks { received.chunks = max(received.chunks - 1, 0) }
         if isReceiving, bodyEnd == nil {
             bodyEnd = context.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(bodyTimeout)) {
                 context.fireErrorCaught(self.lateBody)

@@ -1,5 +1,3 @@
-package import OrchestraCore
-
 /// A grain type and the options with which a silo runs it.
 ///
 /// An application's grains use the default options. The runtime has no other knowledge of built-in grains, such as the
@@ -54,8 +52,8 @@ package struct GrainOptions: Sendable {
     package var additionalStreams: [StreamDescription] = []
     /// The policy of a built-in grain. It is `nil` for a grain of the application, which checks its callers itself.
     package fileprivate(set) var access: AccessRules?
-    /// Returns the executor for a tenant that has only a few turns in a batch, all of this grain type.
-    package var preferredExecutor: (@Sendable (Tenant) -> any TaskExecutor)?
+    /// The executor for a small batch that has only turns of this grain type. The turns of a tenant never use it.
+    package var preferredExecutor: (any TaskExecutor)?
     /// An object that the grain's turns can read through their environment.
     package var dependency: (any AnyObject & Sendable)?
 

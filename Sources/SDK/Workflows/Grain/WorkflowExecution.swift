@@ -386,12 +386,12 @@ struct WorkflowExecution: Sendable {
             return try await advance(&workflow, with: [.completion(completion)], turn: &turn, isCheck: true)
         }
         guard supervisor.suspension != nil else { return nil }
-        if hasNotBegun {
+        if hasNotBegun, supervisor.suspension?.code == OrchestraError.Code.unauthorized.rawValue {
             // A message runs under the identity of its sender, which may have been revoked because of its rights.
             let revoked = try await turn.revokedKeys(of: inbox.senders(turn))
             try inbox.removeSignals(sentWith: revoked, turn)
-            if turn.identity.authority == .user { try workflow.access.recordLateStart(by: turn.identity) }
         }
+        if hasNotBegun, turn.identity.authority == .user { try workflow.access.recordLateStart(by: turn.identity) }
         return try await advance(&workflow, with: [], turn: &turn, isCheck: true)
     }
 

@@ -11,9 +11,11 @@ import Synchronization
 /// A function must not block. If it does, a watchdog replaces its thread, so that other functions are delayed only
 /// briefly.
 ///
-/// Workflow turns can also run here. They have priority over functions, so that blocked functions cannot make a turn
-/// time out. When a pool thread enqueues a small amount of work, it runs that work itself, because waking another
-/// thread takes longer than most functions do. If the thread stays busy, the watchdog wakes another one.
+/// Workflow turns without a tenant can also run here. They have priority over functions, so that blocked functions
+/// cannot make a turn time out. A tenant's turns must not, because its threads are limited, and its functions may all
+/// be waiting for one of those turns. When a pool thread enqueues a small amount of work, it runs that work itself,
+/// because waking another thread takes longer than most functions do. If the thread stays busy, the watchdog wakes
+/// another one.
 final class WorkflowThreads: TaskExecutor, @unchecked Sendable {
     // `condition` protects all mutable state.
     private static let pools = Mutex<[Tenant: WorkflowThreads]>([:])

@@ -102,8 +102,10 @@ struct TenantLane: Sendable {
             turns = .idle
             return batch
         case .idle:
-            guard isolation == nil else { return nextIsolatedBatch(conditions, mailbox: &mailbox) }
-            let batch = makeBatch(of: InputKind.allCases, limit: batchSize, conditions, mailbox: &mailbox)
+            let batch =
+                isolation == nil
+                ? makeBatch(of: InputKind.allCases, limit: batchSize, conditions, mailbox: &mailbox)
+                : nextIsolatedBatch(conditions, mailbox: &mailbox)
             // Batches grow again unless this one is slow too.
             if batch != nil { batchSize = min(2 * batchSize, limits.maximumBatchRecords) }
             return batch

@@ -27,6 +27,8 @@ final class TurnExecutor: Sendable {
         var runner = 0
         var isDone = false
         var runsInQueue = true
+        /// The concurrency at the time when the job got a task of its own.
+        var concurrency: Int?
     }
 
     private struct State {
@@ -85,7 +87,7 @@ final class TurnExecutor: Sendable {
     func start(_ jobs: consuming [GrainJob], completion: @escaping @Sendable ([GrainJob]) -> Void) {
         // The array is moved instead of shared, because the first mutation would otherwise copy all jobs.
         var jobs = jobs
-        let executor = executor ?? preferredExecutor(for: jobs) ?? TenantExecutor.ifNeeded(for: tenant)
+        let executor = executor ?? TenantExecutor.ifNeeded(for: tenant) ?? TurnExecutor.preferredExecutor(for: jobs)
         state.withLock { state in
             precondition(state.waiter == nil, "Two batches of one tenant and partition must not run concurrently.")
             state.jobs = jobs
@@ -126,12 +128,12 @@ final class TurnExecutor: Sendable {
     /// batch gains more from using all cores.
     private static let maximumOnPreferredExecutor = 64
 
-    private func preferredExecutor(for jobs: [GrainJob]) -> (any TaskExecutor)? {
-        guard jobs.count <= TurnExecutor.maximumOnPreferredExecutor,
+    private static func preferredExecutor(for jobs: [GrainJob]) -> (any TaskExecutor)? {
+        guard jobs.count <= maximumOnPreferredExecutor,
             let executor = jobs[0].kind.environment.options.preferredExecutor,
             jobs.indices.allSatisfy({ jobs[$0].grain.type == jobs[0].grain.type })
         else { return nil }
-        return executor(tenant)
+        return executor
     }
 
     /// Abandons the turns that have exceeded their time limit. It is called on every tick while turns are running.
@@ -174,8 +176,10 @@ final class TurnExecutor: Sendable {
         state.slots[index].turnStart = nil
         state.jobs[index].abandonTurn()
         // Such a turn has waited for a thread behind the others. At the same concurrency, its retries would fail too.
-        if state.jobs[index].kind.environment.options.boundsItsWork {
-            state.concurrency = max(state.concurrency / 2, 1)
+        // The turns that have started together time out together, and lower the concurrency only once.
+        if state.jobs[index].kind.environment.options.boundsItsWork, state.slots[index].concurrency == state.concurrency
+        {
+            state.concurrency = max(state.concurrency / 4, 1)
         }
         if state.slots[index].runsInQueue {
             startQueue(&state)
@@ -204,6 +208,7 @@ final class TurnExecutor: Sendable {
             state.lastRunner += 1
             let runner = state.lastRunner
             state.ownRunning += 1
+            state.slots[index].concurrency = state.concurrency
             state.slots[index].runner = runner
             let job = state.jobs[index]
             state.tasks[runner] = Task(executorPreference: state.executor) {

@@ -61,8 +61,14 @@ import Testing
         #expect(try takeBatch(from: &lane, sharedOffset: 1_000)?.timers.count == 1)
     }
 
-    @Test func aSlowBatchMakesTheNextOnesSmaller() throws {
-        var lane = makeLane(recordCount: 1_000)
+    /// A lane stays in isolation after its records have run, because few reminders do.
+    @Test(arguments: [false, true])
+    func aSlowBatchMakesTheNextOnesSmaller(isAfterCrashes: Bool) throws {
+        var lane = makeLane(recordCount: 2_000)
+        if isAfterCrashes {
+            lane.beginIsolation()
+            for _ in 0..<GrainLimits().maximumBatchRecords { _ = try takeBatch(from: &lane, sharedOffset: 1_000) }
+        }
         let slow = try #require(try takeBatch(from: &lane, sharedOffset: 1_000))
         lane.turns = .running(slow, since: start)
         lane.finishTurns(jobs: [], at: start + .seconds(100))
