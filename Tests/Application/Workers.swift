@@ -143,8 +143,11 @@ struct CallTool: Workflow {
 struct Delegate: Workflow {
     var agent: String
     var text: String
+    /// The number of times to repeat the text. The default is 1.
+    var times: Int?
 
     func run(_ context: WorkflowContext) async throws -> String {
-        try await context.runAgent(named: agent, text, step: "answer")
+        let count = min(max(times ?? 1, 1), (2 << 20) / max(text.utf8.count, 1) + 1)
+        return try await context.runAgent(named: agent, String(repeating: text, count: count), step: "answer")
     }
 }

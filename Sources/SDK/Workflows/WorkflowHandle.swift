@@ -261,7 +261,8 @@ public struct WorkflowHandle<W: Workflow>: Sendable {
         from step: String, with workflow: W? = nil, id: String? = nil
     ) async throws(OrchestraError) -> WorkflowHandle<W> {
         let changed: StartWorkflow? = if let workflow { try await StartWorkflow(workflow, blobs: blobs) } else { nil }
-        let forked = try await grain.fork(from: step, changed?.input, target: changed?.target, id: id)
+        let forked = try await grain.fork(
+            from: step, changed?.input, checkedType: changed?.workflow, target: changed?.target, id: id)
         return WorkflowHandle(id: forked.id.key, grain: forked, blobs: blobs)
     }
 }
@@ -307,9 +308,13 @@ public struct WorkflowChanges<W: Workflow>: AsyncSequence, Sendable {
 extension GrainReference<WorkflowGrain> {
     /// Starts a copy of the workflow in the same tenant.
     ///
-    /// If `input` is `nil`, the copy has the same input. If `id` is `nil`, it gets a random id.
+    /// If `input` is `nil`, the copy has the same input. If `id` is `nil`, it gets a random id. `checkedType` is the name
+    /// of the workflow type for which the caller has checked the input.
+    ///
+    /// - Throws: ``OrchestraError`` with `conflict` if another workflow has taken the id in the meantime. The copy would
+    ///   otherwise combine the checks of one workflow with the input of another.
     package func fork(
-        from step: String, _ input: Payload?, target: WorkflowTarget? = nil, id: String?,
+        from step: String, _ input: Payload?, checkedType: String? = nil, target: WorkflowTarget? = nil, id: String?,
         timeout: Duration = .seconds(10)
     ) async throws(OrchestraError) -> GrainReference<WorkflowGrain> {
         let original = try await self.query(GetForkOrigin(), timeout: timeout).value
@@ -317,6 +322,12 @@ extension GrainReference<WorkflowGrain> {
         var entries = try await journal(from: 0, timeout: timeout)
         // The provenance is read after the journal, so that it includes the author of every entry.
         let provenance = try await self.query(GetProvenance(), timeout: timeout).value
+        let current = try await self.query(GetForkOrigin(), timeout: timeout).value
+        guard current.runID == original.runID, original.workflow == checkedType ?? original.workflow else {
+            throw OrchestraError(
+                .conflict, "The workflow \"\(self.id.key)\" was replaced by another one while it was being forked.",
+                nextStep: "Check the workflow, and fork it again.")
+        }
         // Entries before the last start entry belong to earlier executions.
         entries.removeFirst(entries.lastIndex { $0.input != nil } ?? 0)
         // An approval authorizes one execution, and the new workflow has no written entries yet.

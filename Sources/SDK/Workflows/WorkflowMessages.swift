@@ -169,6 +169,8 @@ struct GetForkOrigin: GrainQuery {
     struct Reply: Codable, Sendable {
         /// The name of the workflow's type.
         var workflow: String
+        /// Distinguishes the workflow from a later one with the same id.
+        var runID: String?
         /// The encoded identity that has started the workflow.
         var owner: String?
         var copiedUsers: [String]

@@ -31,10 +31,11 @@ def assert_nothing_is_lost_or_repeated(slow, other, large, other_count):
 def test_functions_that_wait_for_their_tenants_turns_do_not_deadlock(clusters):
     cluster = clusters.start(partitions=1, settings=SETTINGS)
     user = key_user(cluster, "ada", SCOPES, "--tenant", "acme")
-    # Each function blocks a thread while it stores its output, which takes commands to the tenant's grains.
+    # Each function blocks a thread while it stores the input of its step, which takes commands to the tenant's grains.
     soon = (datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=3)).isoformat()
-    ids = [user.start("Inflate", {"size": 800_000 + number}, startAt=soon) for number in range(40)]
-    assert {user.finish(id)["status"] for id in ids} == {"completed"}
+    inputs = [{"agent": "researcher", "text": "a", "times": 710_000 + number} for number in range(24)]
+    for id in [user.start("Delegate", input, startAt=soon) for input in inputs]:
+        eventually("the step has started", lambda id=id: user.get(f"/v1/workflows/{id}")["steps"], 120)
     assert "A workflow is suspended" not in cluster.log("silo-1")
 
 

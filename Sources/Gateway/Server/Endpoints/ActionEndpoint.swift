@@ -119,13 +119,15 @@ struct ActionEndpoint: Sendable {
         let calls = context.calls
         let id = try body.id.map { name throws(Problem) in try context.principal.key(name, isChange: true) }
         var input = body.input.map { Payload($0) }
+        var checkedType: String?
         if let given = input {
             let name = try await calls.status(of: original, timeout: limits.callTimeout).workflow
             try admission.check(name, given)
+            checkedType = name
             input = try await calls.offload(input: given, of: name, id: original)
         }
         let forked = try await calls.cluster.grain(WorkflowGrain.self, key: original)
-            .fork(from: body.from, input, id: id, timeout: limits.callTimeout * 2)
+            .fork(from: body.from, input, checkedType: checkedType, id: id, timeout: limits.callTimeout * 2)
         context.audit?.note(workflow: forked.id.key, ["original": original, "step": body.from])
         return try Reply(API.AcceptedWorkflow(workflowId: forked.id.key), started: forked.id.key)
     }

@@ -167,7 +167,7 @@ public struct WorkflowGrain: Grain {
         QueryHandler(GetForkOrigin.self, reading: .journal) { grain, _, context in
             try grain.workflow.checkExists(context.grain.key)
             return GetForkOrigin.Reply(
-                workflow: grain.workflow.name, owner: grain.workflow.access.encodedOwner,
+                workflow: grain.workflow.name, runID: grain.workflow.runID, owner: grain.workflow.access.encodedOwner,
                 copiedUsers: grain.workflow.access.copiedUsers, startedAt: grain.workflow.startedAt)
         }
         Query(GetProvenance.self) { grain, _, context in

@@ -91,6 +91,17 @@ import Testing
         #expect(try await story.result() == first)
     }
 
+    @Test func forkRejectsAnInputThatWasCheckedForAnotherType() async throws {
+        let cluster = try await TestCluster(
+            Application(workflows: [Story.self, Countdown.self], agents: Studio().agents))
+        _ = try await cluster.client.start(Story(hero: "Ada"), id: "replaced").result()
+        let error = await #expect(throws: OrchestraError.self) {
+            _ = try await cluster.client.workflow(Countdown.self, id: "replaced").fork(
+                from: "text", with: Countdown(number: 1))
+        }
+        #expect(error?.code == .conflict)
+    }
+
     @Test func forkRejectsIDThatIsInUse() async throws {
         let studio = Studio()
         let cluster = try await TestCluster(Application(workflows: [Story.self], agents: studio.agents))
