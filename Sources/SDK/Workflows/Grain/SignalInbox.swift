@@ -89,8 +89,10 @@ struct SignalInbox: Sendable {
     /// Removes the signals that were sent with one of the given API keys.
     mutating func removeSignals(sentWith keyIDs: Set<String>, _ turn: Turn) throws {
         guard !keyIDs.isEmpty else { return }
-        unread = try zip(unread, senders(turn)).filter { _, sender in sender.keyID.map(keyIDs.contains) != true }.map(
-            \.0)
+        unread = try unread.filter { signal in
+            guard let keyID = try Caller(encoded: SignalInbox.read(signal, turn).caller).keyID else { return true }
+            return !keyIDs.contains(keyID)
+        }
     }
 
     /// Writes the signals to a journal that has been emptied.

@@ -85,7 +85,7 @@ struct BatchExecutor: Sendable {
             let tenant = Tenant(owning: jobs[index].grain.key)
             if tenant != .none { sizes[tenant, default: 0] += jobs[index].outputSize }
         }
-        return sizes.filter { $0.value > limits.maximumTenantOutputBytes && batch.canDivideInputs(of: $0.key) }.map(
-            \.key)
+        let oversized = sizes.filter { _, size in size > limits.maximumTenantOutputBytes }
+        return oversized.keys.filter(batch.canDivideInputs(of:))
     }
 }

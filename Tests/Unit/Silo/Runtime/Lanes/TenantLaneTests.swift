@@ -113,15 +113,15 @@ import Testing
         }
     }
 
-    @Test(arguments: ["add 1000", "ring 1000"])
-    func aTenantsLargeGrainsAreLoadedAFewAtATime(order: String) async throws {
+    @Test(arguments: [TenantLane.InputKind.records, .timers])
+    func aTenantsLargeGrainsAreLoadedAFewAtATime(by input: TenantLane.InputKind) async throws {
         try await withTemporaryDirectory { directory in
             let stores = LocalStores(directory: directory.path)
-            let isReminder = order.hasPrefix("ring")
+            let isReminder = input == .timers
             let first = try PartitionBench(stores: stores)
-            for key in TenantLaneTests.largeKeys { try first.order(isReminder ? order : "grow 1", key: key) }
+            for key in TenantLaneTests.largeKeys { try first.order(isReminder ? "ring 1000" : "grow 1", key: key) }
             try await first.serveUntilIdle()
-            for key in TenantLaneTests.largeKeys where !isReminder { try first.order(order, key: key) }
+            for key in TenantLaneTests.largeKeys where !isReminder { try first.order("add 1000", key: key) }
             first.clock.advance(.seconds(2))
             let second = try PartitionBench(log: first.log, codec: first.codec, clock: first.clock, stores: stores) {
                 $0.maximumTenantLoadBytes = 1

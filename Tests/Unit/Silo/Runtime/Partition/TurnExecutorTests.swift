@@ -94,9 +94,9 @@ import Testing
         }
         let retryCount = Locked(0)
         var clocks = Clocks.system
-        // Each retry begins with a backoff, which here lasts until the executor is cancelled.
         clocks.sleep = { _ in
             retryCount.use { $0 += 1 }
+            // Each retry begins with a backoff, which here lasts until the executor is cancelled.
             try await Task.sleep(for: .seconds(3_600))
         }
         let executor = TurnExecutor(for: .none, turnTime: .zero, concurrency: keys.count, clocks: clocks)
