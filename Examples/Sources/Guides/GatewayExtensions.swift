@@ -83,10 +83,10 @@ struct SlackChannel: GatewayExtension {
         try await gateway.link(account: "U42", code: code, requestID: eventID)
     }
 
-    func answer(_ event: ChatEvent, in conversationID: String) async throws -> String {
+    func answer(_ event: ChatEvent, in conversationID: String, runID: String) async throws -> String {
         try await retryingOutages {
             let user = try await gateway.user(account: event.sender, tenant: "acme")
-            let chat = try await user.conversation(conversationID, with: "desk", isShared: true)
+            let chat = try await user.joinConversation(conversationID, runID: runID)
             return try await chat.send(event.text, messageID: event.id, timeout: .days(1))
         }
     }

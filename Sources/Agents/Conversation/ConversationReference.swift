@@ -25,16 +25,19 @@ extension OrchestraClient {
         _ id: String, with agent: String, isShared: Bool = false
     ) async throws(OrchestraError) -> ConversationReference {
         do {
-            return ConversationReference(id: try await start(Conversation(with: agent), id: id).id, cluster: self)
+            _ = try await start(Conversation(with: agent), id: id)
         } catch {
             guard isShared, error.code == .conflict else { throw error }
-            // The query also checks that this caller may send messages to the workflow.
-            let existing = try grain(WorkflowGrain.self, key: id)
-            guard try await existing.query(GetStatus(requiring: .change)).value.workflow == Conversation.name else {
-                throw error
-            }
-            return ConversationReference(id: existing.id.key, cluster: self)
         }
+        // The run is read before its owner is checked, so that the reference cannot be bound to an unchecked run.
+        let workflow = try grain(WorkflowGrain.self, key: id)
+        let runID = try await workflow.query(GetRunID()).value
+        let status = try await workflow.query(GetStatus(requiring: .change)).value
+        guard status.workflow == Conversation.name, isShared || status.acceptsRepeatedStart(from: caller) else {
+            throw OrchestraError(
+                .conflict, "The id \"\(id)\" belongs to another workflow or user.", nextStep: "Choose another id.")
+        }
+        return ConversationReference(id: workflow.id.key, runID: runID, cluster: self)
     }
 }
 
@@ -67,6 +70,9 @@ public enum ConversationEvent: Sendable, Hashable {
 
 /// A reference to a long-running conversation with an agent.
 ///
+/// It sends only to the conversation for which it was made. If that conversation is deleted or expires, a later one with
+/// the same id does not receive its messages.
+///
 /// ```swift
 /// let chat = try await cluster.conversation("chat-7", with: "desk")
 /// let answer = try await chat.send("Where is order 17?") { event in
@@ -76,10 +82,13 @@ public enum ConversationEvent: Sendable, Hashable {
 public struct ConversationReference: Sendable {
     /// The conversation's id, which is also the id of its workflow.
     public let id: String
+    /// An opaque value that distinguishes the conversation from earlier and later ones with the same id.
+    public let runID: String
     let cluster: OrchestraClient
 
-    package init(id: String, cluster: OrchestraClient) {
+    package init(id: String, runID: String, cluster: OrchestraClient) {
         self.id = id
+        self.runID = runID
         self.cluster = cluster
     }
 
@@ -98,9 +107,10 @@ public struct ConversationReference: Sendable {
     ///     call stops waiting. The default is none.
     /// - Returns: The agent's answer.
     /// - Throws: `OrchestraError` with `agentFailed` if the agent cannot answer, `deadlineExceeded` after the timeout,
-    ///   or `conflict` if the id was used for another message or `ifBusy` rejects the message. If a later message
-    ///   interrupts the answer, the code is `agentFailed` and the cause is `interrupted`. Storing an attachment can
-    ///   fail with `tooLarge`, `quotaExceeded`, `notFound` or `unavailable`. Errors from `onEvent` are rethrown.
+    ///   or `conflict` if the id was used for another message, `ifBusy` rejects the message, or the conversation has
+    ///   ended. If a later message interrupts the answer, the code is `agentFailed` and the cause is `interrupted`.
+    ///   Storing an attachment can fail with `tooLarge`, `quotaExceeded`, `notFound` or `unavailable`. Errors from
+    ///   `onEvent` are rethrown.
     public func send(
         _ text: String, attachments: [Attachment] = [], messageID: String? = nil, ifBusy: BusyPolicy = .queue,
         timeout: Duration = .seconds(300),
@@ -181,6 +191,7 @@ public struct ConversationReference: Sendable {
         of text: String, _ attachments: [Attachment], as name: String, amongFirst count: Int
     ) async throws(OrchestraError) -> MessageProgress {
         let entries = try await cluster.conversationEntries(count, in: id)
+        try await checkRun()
         guard
             let index = entries.firstIndex(where: { $0.replyTo == name })
                 ?? entries.firstIndex(where: { $0.asInput?.messageID == name })
@@ -195,6 +206,11 @@ public struct ConversationReference: Sendable {
         return entries[index].replyTo == name ? .answered(loaded[loaded.count - 1]) : .received
     }
 
+    /// Checks that the earlier reads came from this conversation, and not from a later one with its id.
+    private func checkRun() async throws(OrchestraError) {
+        try await cluster.grain(WorkflowGrain.self, key: id).checkRun(is: runID)
+    }
+
     private func deliver(
         _ incoming: Conversation.IncomingMessage, deduplicatedBy chosen: MessageID?, ifBusy: BusyPolicy
     ) async throws(OrchestraError) {
@@ -202,17 +218,19 @@ public struct ConversationReference: Sendable {
         let workflow = try cluster.grain(WorkflowGrain.self, key: id)
         var signal = DeliverSignal("message", text: try await cluster.blobs(of: id).offload(Payload(incoming)))
         signal.ifBusy = ifBusy == .queue ? nil : ifBusy
-        var requestID: String?
-        if let chosen { requestID = chosen.requestID(inRun: try await workflow.query(GetRunID()).value) }
-        _ = try await workflow.send(signal, requestID: requestID)
+        signal.runID = runID
+        _ = try await workflow.send(signal, requestID: chosen?.requestID(inRun: runID))
     }
 
     /// Returns the conversation's messages so far, without the agent's instructions.
     ///
     /// - Parameter includesReasoning: Whether the messages include the model's reasoning. The default is `false`.
-    /// - Throws: `OrchestraError` if the transcript cannot be read.
+    /// - Throws: `OrchestraError` with `notFound` if the conversation has been removed, or with `conflict` if another one
+    ///   has its id now.
     public func messages(includesReasoning: Bool = false) async throws(OrchestraError) -> [ChatMessage] {
-        try await cluster.transcript(in: id, includesReasoning: includesReasoning).messages
+        let messages = try await cluster.transcript(in: id, includesReasoning: includesReasoning).messages
+        try await checkRun()
+        return messages
     }
 }
 

@@ -157,6 +157,8 @@ struct ChannelState: Grain, Codable {
         var owner: String
         var conversation: String
         var agent: String
+        /// The conversation's run, once it has started. Other users can take part only in this run.
+        var runID: String?
     }
 
     private(set) var binding: Binding?
@@ -170,6 +172,13 @@ struct ChannelState: Grain, Codable {
         typealias Reply = Binding
         var binding: Binding
         var replacesCurrent = false
+    }
+
+    /// Records the run of a thread's conversation, unless the thread has another conversation by now.
+    struct RecordRun: GrainCommand {
+        typealias Reply = NoReply
+        var conversation: String
+        var runID: String
     }
 
     struct RecordAnswer: GrainCommand {
@@ -190,6 +199,10 @@ struct ChannelState: Grain, Codable {
             channel.binding = bind.binding
             try turn.schedule("expire", at: turn.now + retention)
             return bind.binding
+        }
+        Command(RecordRun.self) { channel, run, _ in
+            if channel.binding?.conversation == run.conversation { channel.binding?.runID = run.runID }
+            return NoReply()
         }
         Command(RecordAnswer.self) { channel, answer, turn in
             channel.lastAnswered = answer.message

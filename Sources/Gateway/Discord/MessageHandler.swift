@@ -117,7 +117,7 @@ struct MessageHandler: Sendable {
                 return try await ask(
                     message, as: user, binding: earlier?.binding ?? binding, earlier: earlier, draft: draft)
             } catch let error as OrchestraError where error.code == .conflict {
-                // The conversation has ended, for example because it was cancelled.
+                // The conversation has ended, for example because it was cancelled or deleted.
                 let new = try await bind(
                     message.answerChannel, for: user, isDirect: message.sender.server == nil, replacesCurrent: true)
                 return try await ask(message, as: user, binding: new, earlier: nil, draft: draft)
@@ -138,15 +138,13 @@ struct MessageHandler: Sendable {
         _ message: IncomingMessage, as user: GatewayUser, binding: ChannelState.Binding,
         earlier: EventRecord.Delivery?, draft: Draft
     ) async throws -> String {
-        // After an earlier attempt, the sender may have linked or unlinked an account and no longer be the owner.
-        let isShared = message.sender.server != nil || earlier != nil
-        let conversation = try await retryingOutages {
-            try await user.conversation(binding.conversation, with: binding.agent, isShared: isShared)
-        }
+        let conversation = try await openConversation(of: binding, for: message, as: user)
         var attachments = earlier?.attachments ?? []
         if earlier == nil {
             for file in message.files { attachments.append(try await upload(file, as: user)) }
-            let delivery = EventRecord.Delivery(binding: binding, tenant: user.caller.tenant, attachments: attachments)
+            var delivery = EventRecord.Delivery(binding: binding, tenant: user.caller.tenant, attachments: attachments)
+            // Before a later attempt, the sender may link or unlink an account and then no longer be the owner.
+            delivery.binding.runID = conversation.runID
             try await bot.send(EventRecord.RecordDelivery(delivery: delivery), to: EventRecord.self, message.id)
         }
         let answer = try await retryingOutages {
@@ -163,6 +161,23 @@ struct MessageHandler: Sendable {
             }
         }
         return answer.trimmed.isEmpty ? "The agent's answer was empty." : answer
+    }
+
+    /// Joins the run that a binding names, or else opens a conversation that the user owns.
+    private func openConversation(
+        of binding: ChannelState.Binding, for message: IncomingMessage, as user: GatewayUser
+    ) async throws -> ConversationReference {
+        if let runID = binding.runID {
+            return try await retryingOutages { try await user.joinConversation(binding.conversation, runID: runID) }
+        }
+        let conversation = try await retryingOutages {
+            try await user.conversation(binding.conversation, with: binding.agent)
+        }
+        if message.sender.server != nil {
+            let run = ChannelState.RecordRun(conversation: binding.conversation, runID: conversation.runID)
+            try await bot.send(run, to: ChannelState.self, message.answerChannel)
+        }
+        return conversation
     }
 
     private func upload(_ file: IncomingMessage.File, as user: GatewayUser) async throws -> Attachment {

@@ -70,7 +70,8 @@ extension TestCluster {
         var start = StartWorkflow(run.workflow, run.input)
         start.isChecked = true
         _ = try await replay.workflow.send(start)
-        let conversation = ConversationReference(id: id, cluster: client)
+        let runID = try await replay.workflow.query(GetRunID()).value
+        let conversation = ConversationReference(id: id, runID: runID, cluster: client)
         for (index, message) in run.messages.enumerated() {
             try await conversation.post(message, messageID: "\(index)")
             try await replay.continue { try await client.recordedTranscript(of: id).inputs.count > index }

@@ -322,12 +322,9 @@ extension GrainReference<WorkflowGrain> {
         var entries = try await journal(from: 0, timeout: timeout)
         // The provenance is read after the journal, so that it includes the author of every entry.
         let provenance = try await self.query(GetProvenance(), timeout: timeout).value
-        let current = try await self.query(GetForkOrigin(), timeout: timeout).value
-        guard current.runID == original.runID, original.workflow == checkedType ?? original.workflow else {
-            throw OrchestraError(
-                .conflict, "The workflow \"\(self.id.key)\" was replaced by another one while it was being forked.",
-                nextStep: "Check the workflow, and fork it again.")
-        }
+        let loggedDecisions = try await latestDecisions()
+        try await checkRun(is: original.runID, timeout: timeout)
+        guard original.workflow == checkedType ?? original.workflow else { throw .replacedRun(of: self.id.key) }
         // Entries before the last start entry belong to earlier executions.
         entries.removeFirst(entries.lastIndex { $0.input != nil } ?? 0)
         // An approval authorizes one execution, and the new workflow has no written entries yet.
@@ -343,7 +340,7 @@ extension GrainReference<WorkflowGrain> {
             return result
         }
         let decisions = PastDecision.all(
-            in: entries, of: self.id.key, logged: try await latestDecisions(), since: original.startedAt)
+            in: entries, of: self.id.key, logged: loggedDecisions, since: original.startedAt)
         let start = StartWorkflow(
             workflow: original.workflow, input: input ?? entries.first?.input ?? .empty,
             known: known, inputIsStored: input == nil, origin: "\(self.id.key)/\(step)",

@@ -15,6 +15,8 @@ public struct DeliverSignal: GrainCommand {
     var caller: String?
     /// The policy that applies if the workflow is still working on an earlier signal. The default is to queue.
     package var ifBusy: BusyPolicy?
+    /// The only run that may receive the signal. The default is whichever run has the workflow's id.
+    package var runID: String?
 
     /// Creates the command.
     ///
@@ -170,7 +172,7 @@ struct GetForkOrigin: GrainQuery {
         /// The name of the workflow's type.
         var workflow: String
         /// Distinguishes the workflow from a later one with the same id.
-        var runID: String?
+        var runID: String
         /// The encoded identity that has started the workflow.
         var owner: String?
         var copiedUsers: [String]

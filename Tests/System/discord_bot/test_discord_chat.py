@@ -90,6 +90,21 @@ class TestChat(DeskCase):
         self.wait_for_answers(second, echo("hi"), echo("once more", 3))
         assert self.answers(self.channel) == []
 
+    def test_a_user_who_takes_the_id_of_a_threads_conversation_receives_nothing(self):
+        user, attacker = self.new_user(), self.new_key()
+        administrator = self.create_key("remover", "workflows:read,workflows:manage")
+        thread = self.mention(user, "hello")
+        self.wait_for_answers(thread, echo("hello"))
+        conversations = self.get(administrator, "/v1/conversations")["conversations"]
+        (id,) = (conversation["id"] for conversation in conversations if f"discord-{thread}-" in conversation["id"])
+        quoted = urllib.parse.quote(id, safe="")
+        assert self.send(administrator, "DELETE", f"/v1/workflows/{quoted}")[0] < 300
+        self.say_over_http(attacker, id, "planted")
+
+        self.discord.say(thread, user, "my secret")
+        self.wait_for_answers(thread, echo("hello"), echo("my secret"))
+        assert "my secret" not in json.dumps(self.get(attacker, f"/v1/conversations/{quoted}"))
+
     def test_direct_messages_are_answered_in_order(self):
         user = self.new_user()
         channel = self.discord.add_direct_channel(user)

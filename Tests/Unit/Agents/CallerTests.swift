@@ -93,6 +93,18 @@ import Testing
         }
     }
 
+    @Test func aReferenceDoesNotSendToALaterConversationWithItsID() async throws {
+        let cluster = try await makeCluster()
+        let chat = try await cluster.client.conversation("~acme~chat", with: "teller")
+        try await cluster.client.workflow(Conversation.self, id: chat.id).delete()
+        let taken = try await cluster.user("eve").conversation("chat", with: "teller")
+
+        await expectError(.conflict) { _ = try await chat.send("whoAmI") }
+        await expectError(.conflict) { try await chat.post("whoAmI", messageID: "1") }
+        await expectError(.conflict) { _ = try await chat.messages() }
+        #expect(try await taken.messages().isEmpty)
+    }
+
     @Test func aForkRunsAsTheUserWhoForks() async throws {
         let cluster = try await makeCluster()
         let original = try await cluster.user("ada").askTeller("whoAmI")

@@ -144,32 +144,46 @@ public struct GatewayUser: Sendable {
         }
     }
 
-    /// Returns a conversation to which the user can send messages, and starts it if it does not exist. The user needs
-    /// the scope `workflows:run`.
+    /// Returns one of the user's conversations, and starts it if it does not exist. The user needs the scope
+    /// `workflows:run`.
     ///
     /// - Parameters:
     ///   - id: The conversation's id.
     ///   - agent: The name of an agent that holds conversations.
-    ///   - isShared: Pass `true` to let the user take part in a conversation that another user of the tenant has
-    ///     started, such as a group chat. Do so only if the extension has chosen the id. Each message still runs as its
-    ///     sender. The default is `false`.
     /// - Throws: `OrchestraError` with `notFound` for an unknown agent, or with `conflict` if the id belongs to another
-    ///   agent or user and `isShared` is `false`. A shared conversation keeps the agent that it was started with.
-    public func conversation(
-        _ id: String, with agent: String, isShared: Bool = false
-    ) async throws -> ConversationReference {
+    ///   agent or user.
+    public func conversation(_ id: String, with agent: String) async throws -> ConversationReference {
         try await change("sendMessage", id: id, scopes: [.runWorkflows]) { key in
-            let admission = services.admission
-            // The gate checks the agent only for a new conversation, not for a shared one that exists.
-            try admission.publicAgents.check(agent: agent)
+            try services.admission.publicAgents.check(agent: agent)
+            try await services.admission.checkQuota(key, size: 0, calls)
+            return try await calls.cluster.conversation(key, with: agent)
+        }
+    }
 
-            try await admission.checkQuota(key, size: 0, calls)
+    /// Lets the user take part in a conversation that any user of the tenant has started, such as a group chat. The user
+    /// needs the scope `workflows:run`, and each message runs as its sender.
+    ///
+    /// The extension decides who may take part. Pass only values that it has stored from ``conversation(_:with:)``, never
+    /// values that a user has sent.
+    ///
+    /// - Parameters:
+    ///   - id: The conversation's id.
+    ///   - runID: The conversation's `runID`. It keeps the messages from reaching a user who takes the id after the
+    ///     conversation was deleted or has expired.
+    /// - Throws: `OrchestraError` with `conflict` if that conversation no longer exists.
+    public func joinConversation(_ id: String, runID: String) async throws -> ConversationReference {
+        try await change("sendMessage", id: id, scopes: [.runWorkflows]) { key in
+            try await services.admission.checkQuota(key, size: 0, calls)
+            // The extension has decided that the user may take part, even if another user owns the conversation.
+            let application = cluster.asApplication
+            let workflow = try application.grain(WorkflowGrain.self, key: key)
             do throws(OrchestraError) {
-                return try await calls.cluster.conversation(key, with: agent)
+                let status = try await workflow.query(GetSummary(), timeout: timeout).value
+                try await workflow.checkRun(is: runID, timeout: timeout)
+                let client = status.ownerID == caller.ownerID ? operationClient : application
+                return ConversationReference(id: key, runID: runID, cluster: client)
             } catch {
-                guard isShared, error.code == .conflict else { throw error }
-                // The extension has decided that the user may take part, although another user owns the conversation.
-                return ConversationReference(id: key, cluster: cluster.asApplication)
+                throw error.code == .notFound ? OrchestraError.replacedRun(of: key) : error
             }
         }
     }

@@ -96,6 +96,8 @@ struct ChatEndpoint: Sendable {
     ) async throws -> (messages: [ChatMessage], requesters: Set<String>) {
         let calls = context.calls
         let id = try context.principal.key(response, isChange: true)
+        let workflow = try calls.cluster.grain(WorkflowGrain.self, key: id)
+        let runID = try await workflow.query(GetRunID(), timeout: admission.limits.callTimeout).value
         let previous = try await calls.status(of: id, timeout: admission.limits.callTimeout)
         // The new response would be a copy that the deletion of the other user does not reach.
         guard !context.caller.isRestricted || previous.ownerID == context.caller.ownerID else {
@@ -113,7 +115,8 @@ struct ChatEndpoint: Sendable {
             $0.role != .tool && !$0.parts.isEmpty && $0.name != ResponsesAPI.instructionsAuthor
         }
         // The requesters are read last, so that they include the author of every message.
-        let provenance = try await calls.cluster.grain(WorkflowGrain.self, key: id).query(GetProvenance()).value
+        let provenance = try await workflow.query(GetProvenance()).value
+        try await workflow.checkRun(is: runID)
         return (messages, provenance.requesters)
     }
 

@@ -20,6 +20,7 @@ struct SignalInbox: Sendable {
         var signal = original
         signal.caller = turn.identity.inherited.recorded
         signal.ifBusy = nil
+        signal.runID = nil
         // The receiving step later journals the signal together with the step's name. The size is checked now, with a
         // reserve, because the sender would not learn of a later failure.
         let limit = turn.environment.limits.maximumRecordSize - WorkflowInstance.reservedSize

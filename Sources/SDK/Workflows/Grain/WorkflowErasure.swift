@@ -24,13 +24,6 @@ struct AddDependents: GrainCommand {
     var dependents: [Dependent]
 }
 
-/// The query for the id that distinguishes a workflow from earlier ones with the same workflow id.
-package struct GetRunID: GrainQuery {
-    package typealias Reply = String
-
-    package init() {}
-}
-
 extension Turn {
     /// Makes this grain receive ``EraseData`` when a workflow is deleted. That does not happen when it expires.
     package mutating func register(asDependentOf workflow: String) throws {

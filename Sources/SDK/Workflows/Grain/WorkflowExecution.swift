@@ -263,6 +263,7 @@ struct WorkflowExecution: Sendable {
         -> End?
     {
         try workflow.checkExists(turn.key)
+        if let runID = original.runID, runID != workflow.runID { throw OrchestraError.replacedRun(of: turn.key) }
         guard workflow.isRunning else {
             throw OrchestraError(.conflict, "The workflow \"\(turn.key)\" has ended with status \(workflow.status).")
         }

@@ -233,8 +233,9 @@ extension TestCluster {
         _ = try await chat.send("hello")
         #expect(try await chat.messages().count == 2)
 
-        _ = try await cluster.client(as: Caller(user: "ada")).conversation("diary", with: "a").send("PRIVATE")
-        let diary = ConversationReference(id: "diary", cluster: stranger(in: cluster))
+        let original = try await cluster.client(as: Caller(user: "ada")).conversation("diary", with: "a")
+        _ = try await original.send("PRIVATE")
+        let diary = ConversationReference(id: "diary", runID: original.runID, cluster: stranger(in: cluster))
         let error = await #expect(throws: OrchestraError.self) { try await diary.messages() }
         #expect(error?.code == .notFound)
     }
