@@ -16,8 +16,8 @@ extension OrchestraClient {
     /// - Parameters:
     ///   - id: The conversation's id, with 1 to 512 bytes.
     ///   - agent: The agent's name. An agent that was created from a closure receives each message without the history.
-    ///   - isShared: Pass `true` to join a conversation that another user has started, whichever agent it has. That user
-    ///     can read your messages. The default is `false`.
+    ///   - isShared: Pass `true` to join a conversation that another user has started, whichever agent it has. That
+    ///     user can read your messages. The default is `false`.
     /// - Returns: A reference that sends messages to the conversation.
     /// - Throws: `OrchestraError` with `conflict` if the id belongs to a conversation with another agent or of another
     ///   user, and `isShared` is `false`.
@@ -70,8 +70,8 @@ public enum ConversationEvent: Sendable, Hashable {
 
 /// A reference to a long-running conversation with an agent.
 ///
-/// It sends only to the conversation for which it was made. If that conversation is deleted or expires, a later one with
-/// the same id does not receive its messages.
+/// It sends only to the conversation for which it was made. If that conversation is deleted or expires, a later one
+/// with the same id does not receive its messages.
 ///
 /// ```swift
 /// let chat = try await cluster.conversation("chat-7", with: "desk")
@@ -225,8 +225,8 @@ public struct ConversationReference: Sendable {
     /// Returns the conversation's messages so far, without the agent's instructions.
     ///
     /// - Parameter includesReasoning: Whether the messages include the model's reasoning. The default is `false`.
-    /// - Throws: `OrchestraError` with `notFound` if the conversation has been removed, or with `conflict` if another one
-    ///   has its id now.
+    /// - Throws: `OrchestraError` with `notFound` if the conversation has been removed, or with `conflict` if another
+    ///   one has its id now.
     public func messages(includesReasoning: Bool = false) async throws(OrchestraError) -> [ChatMessage] {
         let messages = try await cluster.transcript(in: id, includesReasoning: includesReasoning).messages
         try await checkRun()

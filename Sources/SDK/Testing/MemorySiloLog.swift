@@ -48,7 +48,7 @@ package struct MemorySiloLog: SiloLog {
         log.reader(at: offsets)
     }
 
-    package func openLaneInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource {
+    package func openBacklogInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource {
         log.reader(at: offsets)
     }
 

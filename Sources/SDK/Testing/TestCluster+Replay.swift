@@ -32,7 +32,8 @@ extension TestCluster {
     ///   - realActivities: The activities to run for real. All others that the recording has return their recorded
     ///     results, and the application's remaining activities fail. The default is none.
     ///   - runsTools: Whether tools run for real. By default, they return their recorded results.
-    /// - Throws: `OrchestraError` with `badConfiguration` if the application would also fail to start in a real cluster.
+    /// - Throws: `OrchestraError` with `badConfiguration` if the application would also fail to start in a real
+    ///   cluster.
     public convenience init(
         replaying run: RecordedRun, in application: Application, running realActivities: [any AnyActivity] = [],
         runsTools: Bool = false

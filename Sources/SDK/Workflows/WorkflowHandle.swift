@@ -308,11 +308,11 @@ public struct WorkflowChanges<W: Workflow>: AsyncSequence, Sendable {
 extension GrainReference<WorkflowGrain> {
     /// Starts a copy of the workflow in the same tenant.
     ///
-    /// If `input` is `nil`, the copy has the same input. If `id` is `nil`, it gets a random id. `checkedType` is the name
-    /// of the workflow type for which the caller has checked the input.
+    /// If `input` is `nil`, the copy has the same input. If `id` is `nil`, it gets a random id. `checkedType` is the
+    /// name of the workflow type for which the caller has checked the input.
     ///
-    /// - Throws: ``OrchestraError`` with `conflict` if another workflow has taken the id in the meantime. The copy would
-    ///   otherwise combine the checks of one workflow with the input of another.
+    /// - Throws: ``OrchestraError`` with `conflict` if another workflow has taken the id in the meantime. The copy
+    ///   would otherwise combine the checks of one workflow with the input of another.
     package func fork(
         from step: String, _ input: Payload?, checkedType: String? = nil, target: WorkflowTarget? = nil, id: String?,
         timeout: Duration = .seconds(10)

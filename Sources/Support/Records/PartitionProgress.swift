@@ -27,7 +27,7 @@ package struct PartitionProgress: AvroRecord {
                 {"name": "generation", "type": "long"}
               ]}}, "default": []},
             {"name": "inputResets", "type": {"type": "map", "values": "long"}, "default": {}, "doc": "For each topic, the time of the last offset reset that nextOffsets reflects, in milliseconds since the epoch."},
-            {"name": "laneOffsets", "type": {"type": "map", "values": {"type": "map", "values": "long"}}, "default": {}, "doc": "For each tenant that has a lane, the next input offset for each topic. It replaces nextOffsets for the records of that tenant."}
+            {"name": "backlogOffsets", "aliases": ["laneOffsets"], "type": {"type": "map", "values": {"type": "map", "values": "long"}}, "default": {}, "doc": "For each tenant that has a backlog, the next input offset for each topic. It replaces nextOffsets for the records of that tenant."}
           ]
         }
         """#
@@ -43,9 +43,9 @@ package struct PartitionProgress: AvroRecord {
     package var suspects: [SuspectInput]
     /// For each topic, the time of the last offset reset that nextOffsets reflects, in milliseconds since the epoch.
     package var inputResets: [String: Int64]
-    /// For each tenant that has a lane, the next input offset for each topic. It replaces nextOffsets for the records
-    /// of that tenant.
-    package var laneOffsets: [String: [String: Int64]]
+    /// For each tenant that has a backlog, the next input offset for each topic. It replaces nextOffsets for the
+    /// records of that tenant.
+    package var backlogOffsets: [String: [String: Int64]]
 
     package init(
         sequence: Int64,
@@ -54,7 +54,7 @@ package struct PartitionProgress: AvroRecord {
         forgottenCallsEnd: Timestamp = Timestamp(millisecondsSinceEpoch: 0),
         suspects: [SuspectInput] = [],
         inputResets: [String: Int64] = [:],
-        laneOffsets: [String: [String: Int64]] = [:]
+        backlogOffsets: [String: [String: Int64]] = [:]
     ) {
         self.sequence = sequence
         self.nextOffsets = nextOffsets
@@ -62,7 +62,7 @@ package struct PartitionProgress: AvroRecord {
         self.forgottenCallsEnd = forgottenCallsEnd
         self.suspects = suspects
         self.inputResets = inputResets
-        self.laneOffsets = laneOffsets
+        self.backlogOffsets = backlogOffsets
     }
 
     package init(from reader: inout AvroReader) throws(AvroError) {
@@ -72,7 +72,7 @@ package struct PartitionProgress: AvroRecord {
         forgottenCallsEnd = try reader.readTimestamp()
         suspects = try reader.readArray { (reader: inout AvroReader) throws(AvroError) in try reader.readRecord(SuspectInput.self) }
         inputResets = try reader.readMap { (reader: inout AvroReader) throws(AvroError) in try reader.readLong() }
-        laneOffsets = try reader.readMap { (reader: inout AvroReader) throws(AvroError) in try reader.readMap { (reader: inout AvroReader) throws(AvroError) in try reader.readLong() } }
+        backlogOffsets = try reader.readMap { (reader: inout AvroReader) throws(AvroError) in try reader.readMap { (reader: inout AvroReader) throws(AvroError) in try reader.readLong() } }
     }
 
     package func write(to writer: inout AvroWriter) {
@@ -82,7 +82,7 @@ package struct PartitionProgress: AvroRecord {
         writer.writeTimestamp(forgottenCallsEnd)
         writer.writeArray(suspects) { writer, value in value.write(to: &writer) }
         writer.writeMap(inputResets) { writer, value in writer.writeLong(value) }
-        writer.writeMap(laneOffsets) { writer, value in writer.writeMap(value) { writer, value in writer.writeLong(value) } }
+        writer.writeMap(backlogOffsets) { writer, value in writer.writeMap(value) { writer, value in writer.writeLong(value) } }
     }
 
     package init(resolving value: AvroValue) throws(AvroError) {
@@ -92,7 +92,7 @@ package struct PartitionProgress: AvroRecord {
         forgottenCallsEnd = try value.field("forgottenCallsEnd") { value throws(AvroError) in try value.timestampValue() }
         suspects = try value.field("suspects") { value throws(AvroError) in try value.arrayValue { value throws(AvroError) in try SuspectInput(resolving: value) } }
         inputResets = try value.field("inputResets") { value throws(AvroError) in try value.mapValue { value throws(AvroError) in try value.longValue() } }
-        laneOffsets = try value.field("laneOffsets") { value throws(AvroError) in try value.mapValue { value throws(AvroError) in try value.mapValue { value throws(AvroError) in try value.longValue() } } }
+        backlogOffsets = try value.field("backlogOffsets") { value throws(AvroError) in try value.mapValue { value throws(AvroError) in try value.mapValue { value throws(AvroError) in try value.longValue() } } }
     }
 }
 

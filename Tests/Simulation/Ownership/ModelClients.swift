@@ -254,7 +254,7 @@ final class ModelLog: SiloLog, @unchecked Sendable {
         try open(offsets)
     }
 
-    func openLaneInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource {
+    func openBacklogInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource {
         ModelRecordSource(offsets, isCommitted: true, on: host, kafka) {}
     }
 

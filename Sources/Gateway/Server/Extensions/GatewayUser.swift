@@ -160,11 +160,11 @@ public struct GatewayUser: Sendable {
         }
     }
 
-    /// Lets the user take part in a conversation that any user of the tenant has started, such as a group chat. The user
-    /// needs the scope `workflows:run`, and each message runs as its sender.
+    /// Lets the user take part in a conversation that any user of the tenant has started, such as a group chat. The
+    /// user needs the scope `workflows:run`, and each message runs as its sender.
     ///
-    /// The extension decides who may take part. Pass only values that it has stored from ``conversation(_:with:)``, never
-    /// values that a user has sent.
+    /// The extension decides who may take part. Pass only values that it has stored from ``conversation(_:with:)``,
+    /// never values that a user has sent.
     ///
     /// - Parameters:
     ///   - id: The conversation's id.

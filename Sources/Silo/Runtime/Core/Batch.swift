@@ -5,12 +5,12 @@ import OrchestraRecords
 /// The inputs that one transaction consumes. The batch is kept until the transaction commits, so that it can be
 /// retried.
 package struct Batch: Sendable {
-    /// The origin of a batch's inputs. See ``TenantLanes``.
+    /// The origin of a batch's inputs. See ``TenantBacklogs``.
     enum Source: Equatable {
         /// The partition's queues. The records of the given tenants only advance the shared offsets.
         case shared(skipping: Set<Tenant>)
-        /// The lane of a tenant.
-        case lane(Tenant)
+        /// The backlog of a tenant.
+        case backlog(Tenant)
     }
 
     var source = Source.shared(skipping: [])
@@ -30,7 +30,8 @@ package struct Batch: Sendable {
     package var contentAborts = 0
     /// Whether to record the batch's only input as a suspect before running it, because it may crash this process.
     package var isSuspect = false
-    /// Whether the batch's only input may crash this process. Unlike ``isSuspect``, this stays set after it is recorded.
+    /// Whether the batch's only input may crash this process. Unlike ``isSuspect``, this stays set after it is
+    /// recorded.
     private(set) var isIsolated = false
 
     package init() {}
@@ -53,7 +54,7 @@ package struct Batch: Sendable {
         events.count + calls.count + timers.count <= 64 && events.reduce(0) { $0 + $1.size } <= bytes
     }
 
-    /// Returns whether the batch leaves a record to the lane of its tenant.
+    /// Returns whether the batch leaves a record to the backlog of its tenant.
     func skips(_ record: ConsumedRecord) -> Bool {
         guard case .shared(let skipped) = source, !skipped.isEmpty else { return false }
         return skipped.contains(record.tenant)

@@ -107,8 +107,8 @@ package struct GrainJob: Sendable {
     ///   - inputs: The inputs, in the order in which they run.
     ///   - memory: The earlier outcomes of the requests among the inputs. New requests have no entry.
     ///   - now: The time that the turns observe.
-    ///   - sequence: The sequence number of the partition's next commit. A job in a lane commits later than that, but
-    ///     no other job changes its grain in the meantime, so the grain's versions still increase.
+    ///   - sequence: The sequence number of the partition's next commit. A job in a backlog commits later than that,
+    ///     but no other job changes its grain in the meantime, so the grain's versions still increase.
     ///   - calls: The means by which turns query other grains.
     package init(
         grain: GrainID, kind: any DurableKind, committed: CommittedGrain?, live: (any Grain)?, inputs: [TurnInput],

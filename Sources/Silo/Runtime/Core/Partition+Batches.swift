@@ -7,8 +7,8 @@ import OrchestraRecords
 /// Forms batches, publishes their results, and handles failed commits.
 ///
 /// The partition waits for one batch at a time, and the inputs that arrive in the meantime form the next one. Batches
-/// therefore grow with the load, and an idle partition starts no transactions. The turns of slow tenants continue in the
-/// background. See ``TenantLanes``.
+/// therefore grow with the load, and an idle partition starts no transactions. The turns of slow tenants continue in
+/// the background. See ``TenantBacklogs``.
 extension Partition {
     /// The delay after which advanced positions are committed even if there is no other work. This prevents the offsets
     /// of an idle partition from falling behind the retention of its topics.
@@ -48,21 +48,22 @@ extension Partition {
         if let first = pending.popFirst() { return .run(first) }
         if let obstructedUntil, obstructedUntil <= now.instant { self.obstructedUntil = nil }
         if let recordsBlockedUntil, recordsBlockedUntil <= now.instant { self.recordsBlockedUntil = nil }
-        // A commit must remove the offsets of a closed lane, or they would fall behind the retention of the topics.
-        if !lanes.isEmpty, lanes.closeFinished(at: processedOffsets, mailbox: mailbox), positionsAheadSince == nil {
+        // A commit must remove the offsets of a closed backlog, or they would fall behind the retention of the topics.
+        if !backlogs.isEmpty, backlogs.closeFinished(at: processedOffsets, mailbox: mailbox), positionsAheadSince == nil
+        {
             positionsAheadSince = now.instant
         }
         guard let batch = makeBatch(at: now) else { return .wait }
         inFlight = batch.calls
-        if case .lane = batch.source { laneWasLast = true } else { laneWasLast = false }
+        if case .backlog = batch.source { backlogWasLast = true } else { backlogWasLast = false }
         return .run(batch)
     }
 
-    /// Forms the next batch. Lanes and shared batches take turns.
+    /// Forms the next batch. Backlogs and shared batches take turns.
     private mutating func makeBatch(at now: Now) -> Batch? {
-        if !laneWasLast, let batch = makeLaneBatch() { return batch }
-        // Forming a shared batch also moves due reminders to their lanes, so the lanes are checked after it.
-        return makeSharedBatch(at: now) ?? makeLaneBatch()
+        if !backlogWasLast, let batch = makeBacklogBatch() { return batch }
+        // Forming a shared batch also moves due reminders to their backlogs, so the backlogs are checked after it.
+        return makeSharedBatch(at: now) ?? makeBacklogBatch()
     }
 
     /// Commits positions that have advanced past transaction markers, if that is currently possible.
@@ -87,7 +88,7 @@ extension Partition {
 
     private mutating func makeSharedBatch(at now: Now) -> Batch? {
         var batch = Batch()
-        batch.source = .shared(skipping: lanes.tenants)
+        batch.source = .shared(skipping: backlogs.tenants)
         // While a poison message is suspected, records run one at a time. Calls are not redelivered after a crash, so
         // they run together in every other batch.
         let isIsolating = !suspectTopics.isEmpty
@@ -121,14 +122,15 @@ extension Partition {
         let limit = isSuspicious ? 1 : isolatedTimers == nil ? limit : min(limit, Partition.maximumIsolatedTimers)
         let due = state.removeDueTimers(at: state.time(at: now), limit: limit)
         if due.isEmpty { isolatedTimers = nil }
-        batch.timers = lanes.takeReminders(from: due)
+        batch.timers = backlogs.takeReminders(from: due)
     }
 
     private mutating func addCalls(into batch: inout Batch) {
         let limit = limits.maximumBatchRecords
         batch.calls =
-            lanes.isEmpty
-            ? mailbox.dequeue(maximum: limit) : mailbox.dequeue(maximum: limit) { [lanes] in lanes[$0.tenant] == nil }
+            backlogs.isEmpty
+            ? mailbox.dequeue(maximum: limit)
+            : mailbox.dequeue(maximum: limit) { [backlogs] in backlogs[$0.tenant] == nil }
     }
 
     private mutating func addEvents(into batch: inout Batch, limit: Int) {
@@ -150,7 +152,7 @@ extension Partition {
         fileprivate var state: PartitionState
         fileprivate var now: Timestamp
         fileprivate var processedOffsets: [String: Int64]
-        fileprivate var laneOffsets: [String: [String: Int64]]
+        fileprivate var backlogOffsets: [String: [String: Int64]]
         fileprivate var suspects: [SuspectInput]
         /// The time after which slow tenants leave the batch, or `nil` if the batch cannot be split.
         let splitTimeout: Duration?
@@ -199,7 +201,7 @@ extension Partition {
             let progress = PartitionProgress(
                 sequence: state.sequence + 1, nextOffsets: batch.positions(from: processedOffsets), lastTime: now,
                 forgottenCallsEnd: state.forgottenCallsEnd, suspects: suspects.filter { $0.input != batch.inputName },
-                inputResets: state.inputResets, laneOffsets: laneOffsets)
+                inputResets: state.inputResets, backlogOffsets: backlogOffsets)
             return BatchOutput(progress: progress, replies: state.replies.vacancies)
         }
     }
@@ -207,11 +209,11 @@ extension Partition {
     /// Returns a snapshot for the next batch. Release it before publishing the batch, or publishing copies the state.
     package mutating func basis(for batch: Batch, at moment: Now) -> Basis {
         let now = state.time(at: moment)
-        let keepsSuspects = isSuspicious || batch.isIsolated || lanes.hasSuspects
+        let keepsSuspects = isSuspicious || batch.isIsolated || backlogs.hasSuspects
         return Basis(
-            state: state, now: now, processedOffsets: processedOffsets, laneOffsets: lanes.offsets(after: batch),
+            state: state, now: now, processedOffsets: processedOffsets, backlogOffsets: backlogs.offsets(after: batch),
             suspects: keepsSuspects ? state.progress?.suspects ?? [] : [],
-            splitTimeout: canSplit(batch) ? TenantLanes.splitTimeout : nil)
+            splitTimeout: canSplit(batch) ? TenantBacklogs.splitTimeout : nil)
     }
 
     /// Applies a batch that has committed or had nothing to commit, and returns the replies to send.
@@ -255,8 +257,8 @@ extension Partition {
     /// Returns a batch's timers, and its records from `index` onward, to their queues because the schema registry is
     /// unreachable. The partition then pauses consuming records.
     ///
-    /// If other parts of a divided batch are pending, they would overtake these records. In that case the whole batch is
-    /// retried later.
+    /// If other parts of a divided batch are pending, they would overtake these records. In that case the whole batch
+    /// is retried later.
     package mutating func requeue(_ batch: inout Batch, from index: Int, at instant: ContinuousClock.Instant) {
         let until = instant + Partition.unavailableBackoff
         guard pending.isEmpty else {
@@ -295,8 +297,8 @@ extension Partition {
             events.prepend(contentsOf: batch.events[index...])
             eventBytes += batch.events[index...].reduce(0) { $0 + $1.size }
             state.reinstate(batch.timers)
-        // The records have not left the lane.
-        case .lane(let tenant): lanes.update(tenant) { $0.timers.prepend(contentsOf: batch.timers) }
+        // The records have not left the backlog.
+        case .backlog(let tenant): backlogs.update(tenant) { $0.timers.prepend(contentsOf: batch.timers) }
         }
     }
 

@@ -85,8 +85,8 @@ extension Partition {
 
     /// Removes and returns the queries that a commit of these grains, or the current offsets, may satisfy.
     mutating func removeReadyQueries(committed: some Sequence<GrainID>) -> [QueryWait] {
-        waiters.removeReady(committed: committed) { [lanes, processedOffsets] grain in
-            lanes.processedOffsets(for: grain, shared: processedOffsets)
+        waiters.removeReady(committed: committed) { [backlogs, processedOffsets] grain in
+            backlogs.processedOffsets(for: grain, shared: processedOffsets)
         }
     }
 }

@@ -31,7 +31,7 @@ extension Partition {
     package mutating func tick(at now: Now, isOverBudget: Bool) -> TickResult {
         var result = TickResult()
         result.replies.reject(mailbox.removeExpired(at: now.instant), OrchestraError.late)
-        let started = lanes.isEmpty ? inFlight : inFlight + lanes.startedCalls
+        let started = backlogs.isEmpty ? inFlight : inFlight + backlogs.startedCalls
         result.replies.reject(started.filter { $0.deadline <= now.instant && !$0.isAnswered }) { request in
             OrchestraError(
                 .outcomeUnknown, "\(request.method) of \(request.grain) timed out after it had started.",

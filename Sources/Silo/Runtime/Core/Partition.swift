@@ -20,13 +20,13 @@ package struct Partition: Sendable {
     /// The instant until which fenced previous owners may still respond to queries from stale state.
     package var fencedLeaseExpiry: ContinuousClock.Instant?
     /// The shared offset of each input topic. All earlier records have been processed and committed, except for those
-    /// of the tenants that have a lane.
+    /// of the tenants that have a backlog.
     package var processedOffsets: [String: Int64] = [:]
-    var lanes = TenantLanes()
-    /// Whether the last batch came from a lane. Used to alternate between lanes and shared batches.
-    var laneWasLast = false
+    var backlogs = TenantBacklogs()
+    /// Whether the last batch came from a backlog. Used to alternate between backlogs and shared batches.
+    var backlogWasLast = false
     /// The end offsets of the input topics at the time of the takeover. An entry is removed when its offset is reached.
-    private var backlog: [String: Int64] = [:]
+    private var takeoverEnds: [String: Int64] = [:]
     /// The error with which all calls are permanently rejected.
     package private(set) var failure: OrchestraError?
     package var isServing = false
@@ -118,11 +118,11 @@ package struct Partition: Sendable {
     /// isolates its timers.
     static let maximumIsolatedTimers = 100
     /// An owner that crashes within this time adds to the crash count even if it processed records, because timers run
-    /// after the backlog.
+    /// after the records that were waiting at the takeover.
     private static let shortService = Duration.seconds(10)
-    /// Replaces ``shortService`` if the owner had lanes, because other tenants make progress for as long as a full batch
-    /// of slow turns takes.
-    private static let shortServiceWithLanes = Duration.seconds(20 * 60)
+    /// Replaces ``shortService`` if the owner had backlogs, because other tenants make progress for as long as a full
+    /// batch of slow turns takes.
+    private static let shortServiceWithBacklogs = Duration.seconds(20 * 60)
 
     /// The sum of the next input offsets, which increases whenever records are processed.
     package var position: Int64 { state.progress?.nextOffsets.values.reduce(0, &+) ?? 0 }
@@ -135,8 +135,8 @@ package struct Partition: Sendable {
         deadOwners = Set(dead.map { Owner(silo: $0.silo, generation: $0.generation) })
         guard let last = state.claims.latest else { return 0 }
         let service = state.progress?.lastTime.duration(since: last.claimedAt) ?? .zero
-        let hadLanes = state.progress?.laneOffsets.isEmpty == false
-        let shortService = hadLanes ? Partition.shortServiceWithLanes : Partition.shortService
+        let hadBacklogs = state.progress?.backlogOffsets.isEmpty == false
+        let shortService = hadBacklogs ? Partition.shortServiceWithBacklogs : Partition.shortService
         guard last.position == position || service < shortService else { return 0 }
         return last.crashCount + (dead.contains(last) ? 1 : 0)
     }
@@ -176,12 +176,12 @@ package struct Partition: Sendable {
     ///
     /// A reminder could otherwise time out a step whose result arrived in time but has not been processed. Timers still
     /// fire while the silo is over its memory limit, because running them frees memory.
-    var holdsTimers: Bool { !isOverBudget && (!backlog.isEmpty || recordsBlockedUntil != nil) }
+    var holdsTimers: Bool { !isOverBudget && (!takeoverEnds.isEmpty || recordsBlockedUntil != nil) }
 
-    /// Updates the lanes, the suspect topics and the backlog after a batch was processed without a crash.
+    /// Updates the backlogs, the suspect topics and `takeoverEnds` after a batch was processed without a crash.
     mutating func markProcessed(_ batch: Batch) {
-        advanceLanes(past: batch)
-        guard case .shared = batch.source, !suspectTopics.isEmpty || !backlog.isEmpty else { return }
+        advanceBacklogs(past: batch)
+        guard case .shared = batch.source, !suspectTopics.isEmpty || !takeoverEnds.isEmpty else { return }
         // In a run of records from the same topic, only the last one matters.
         var later: String?
         for event in batch.events.reversed() {
@@ -191,10 +191,10 @@ package struct Partition: Sendable {
                 guard exchange(&later, with: topic) != topic else { continue }
                 suspectTopics.remove(topic)
                 // A topic that is written continuously never produces an end-of-partition event.
-                if let end = backlog[topic], record.offset + 1 >= end { backlog[topic] = nil }
+                if let end = takeoverEnds[topic], record.offset + 1 >= end { takeoverEnds[topic] = nil }
             case .endOfPartition(let source, _):
                 suspectTopics.remove(source.topic)
-                backlog[source.topic] = nil
+                takeoverEnds[source.topic] = nil
             }
         }
     }
@@ -211,7 +211,7 @@ package struct Partition: Sendable {
         let isSuspicious = crashCount >= Partition.crashesBeforeIsolation || state.progress?.suspects.isEmpty == false
         suspectTopics = isSuspicious ? Set(processedOffsets.keys) : []
         isolatedTimers = isSuspicious ? Partition.maximumIsolatedTimers : nil
-        if isSuspicious { lanes.updateAll { $0.beginIsolation() } }
+        if isSuspicious { backlogs.updateAll { $0.beginIsolation() } }
         return PendingReplies(queries: waiters.removeAll())
     }
 
@@ -236,7 +236,7 @@ package struct Partition: Sendable {
         }
         inFlight = []
         // The turns of these commands have certainly not been committed.
-        replies.reject(exchange(&lanes, with: TenantLanes()).startedCalls) { [number] _ in .moved(number) }
+        replies.reject(exchange(&backlogs, with: TenantBacklogs()).startedCalls) { [number] _ in .moved(number) }
         return replies
     }
 
@@ -315,17 +315,17 @@ package struct Partition: Sendable {
     /// - Parameters:
     ///   - restored: The restored state.
     ///   - positions: The offsets at which the input topics resume.
-    ///   - lanePositions: The offsets at which each lane resumes, by the name of its tenant.
+    ///   - backlogPositions: The offsets at which each backlog resumes, by the name of its tenant.
     ///   - ends: The current end offsets of the input topics.
     package mutating func install(
-        _ restored: PartitionState, at positions: [String: Int64], lanePositions: [String: [String: Int64]] = [:],
+        _ restored: PartitionState, at positions: [String: Int64], backlogPositions: [String: [String: Int64]] = [:],
         ends: [String: Int64]
     ) {
-        restoreLanes(at: lanePositions, handledTopics: Set(ends.keys))
+        restoreBacklogs(at: backlogPositions, handledTopics: Set(ends.keys))
         state = restored
         reading = nil
         processedOffsets = positions
-        backlog = ends.filter { $0.value > positions[$0.key, default: 0] }
+        takeoverEnds = ends.filter { $0.value > positions[$0.key, default: 0] }
         positionsAheadSince = nil
     }
 

@@ -13,13 +13,13 @@ extension PartitionState {
     ///
     /// - Parameters:
     ///   - partition: The partition number, for error messages.
-    ///   - lane: The name of the tenant whose lane resumes, or `nil` for the shared offsets.
+    ///   - backlog: The name of the tenant whose backlog resumes, or `nil` for the shared offsets.
     ///   - watermarks: The start and end offsets of each input topic.
     ///   - acceptsGaps: Whether to skip records that were deleted before they were read.
     ///   - overrides: Offsets that replace the recorded ones, because an operator has accepted a loss.
     /// - Throws: ``OrchestraError`` with `badConfiguration` if the progress record contradicts the topics.
     package func inputOffsets(
-        of partition: Int32, lane: String? = nil, watermarks: [String: (low: Int64, high: Int64)],
+        of partition: Int32, backlog: String? = nil, watermarks: [String: (low: Int64, high: Int64)],
         acceptsGaps: Bool = false,
         overrides: [String: Int64] = [:]
     ) throws(OrchestraError) -> [String: Int64] {
@@ -32,7 +32,7 @@ extension PartitionState {
             return watermarks.mapValues(\.low).merging(overrides) { _, override in override }
         }
         // Keep the offsets of topics that are no longer handled, in case they are handled again.
-        let recorded = progress.offsets(ofLane: lane)
+        let recorded = progress.offsets(ofBacklog: backlog)
         var starts = recorded
         for (topic, range) in watermarks {
             guard let next = overrides[topic] ?? recorded[topic] else {

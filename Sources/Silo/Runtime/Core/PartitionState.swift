@@ -282,7 +282,7 @@ package struct PartitionState: Sendable {
     ///   - bytes: The size to reach.
     ///   - pinned: The grains that must stay, because the store lacks their changes or they are being loaded.
     ///   - recent: The grains that are evicted last.
-    ///   - reminded: The grains whose due reminders wait in a lane, which loads them again when it fires those.
+    ///   - reminded: The grains whose due reminders wait in a backlog, which loads them again when it fires those.
     ///   - now: The partition's time. A grain with work that is due stays.
     package mutating func evict(
         downTo bytes: Int, pinned: Set<GrainID>, recent: Set<GrainID>, reminded: Set<GrainID>, at now: Timestamp

@@ -33,7 +33,7 @@ final class BatchProcessor: PartitionComponent {
 
     var abandonedTurnCount: Int { batches.turns.abandonedCount }
 
-    /// Abandons overdue turns, splits a batch that has waited too long, and collects the finished turns of lanes.
+    /// Abandons overdue turns, splits a batch that has waited too long, and collects the finished turns of backlogs.
     func tick(at instant: ContinuousClock.Instant) {
         guard runsTurns else { return }
         for grain in batches.turns.abandonOverdueTurns(at: instant) {
@@ -43,17 +43,17 @@ final class BatchProcessor: PartitionComponent {
                 metadata: ["grain": "\(grain)", "stillRunning": "\(batches.turns.abandonedCount)"])
         }
         batches.turns.leaveSlowTenantsBehind(at: instant)
-        for tenant in partition.lanes.runningTenants {
+        for tenant in partition.backlogs.runningTenants {
             guard let jobs = batches.turns.takeFinishedJobs(of: tenant) else { continue }
             partition.finishTurns(of: tenant, jobs: jobs, at: instant)
             host.work.notify()
         }
     }
 
-    /// Stops the turns of all lanes, because the partition is no longer served.
+    /// Stops the turns of all backlogs, because the partition is no longer served.
     func discardBackgroundTurns() {
         batches.turns.discardBackgroundJobs()
-        host.reservedInLanes = [:]
+        host.reservedInBacklogs = [:]
     }
 
     /// Runs a batch and commits it.
@@ -82,7 +82,7 @@ final class BatchProcessor: PartitionComponent {
         }
         let epoch = epoch
         host.reserved = TenantUsage()
-        if case .lane(let tenant) = batch.source { host.reservedInLanes[tenant] = nil }
+        if case .backlog(let tenant) = batch.source { host.reservedInBacklogs[tenant] = nil }
         let admission = StorageAdmission(batch, limits: partition.limits) { siloUsage(of: $0) }
         host.reserved = admission.reserved
         defer { host.reserved = TenantUsage() }
@@ -113,8 +113,8 @@ final class BatchProcessor: PartitionComponent {
         case .done(.failure(let error)): return .closed("The batch cannot be encoded: \(error)")
         case .split(let results):
             for tenant in results.slowTenants {
-                host.reservedInLanes[tenant] = admission.reserved[tenant]
-                logger.debug("The turns of a tenant continue in its lane", metadata: ["tenant": "\(tenant.name)"])
+                host.reservedInBacklogs[tenant] = admission.reserved[tenant]
+                logger.debug("The turns of a tenant continue in its backlog", metadata: ["tenant": "\(tenant.name)"])
             }
             context.metrics.splitBatches.increment()
             partition.split(
@@ -232,7 +232,7 @@ final class BatchProcessor: PartitionComponent {
 
     // MARK: Delays and failures
 
-    /// Leaves the inputs of tenants to smaller batches in their lanes.
+    /// Leaves the inputs of tenants to smaller batches in their backlogs.
     private func postpone(_ tenants: [Tenant], in batch: Batch) {
         context.metrics.splitBatches.increment()
         partition.postpone(inputsOf: tenants.sorted { $0.name < $1.name }, in: batch).send()

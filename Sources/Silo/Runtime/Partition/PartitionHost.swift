@@ -18,13 +18,13 @@ final class PartitionHost {
     /// The storage that the running batch has reserved for its tenants.
     var reserved = TenantUsage()
     /// The storage that the batches in the background have reserved.
-    var reservedInLanes: [Tenant: Int] = [:]
+    var reservedInBacklogs: [Tenant: Int] = [:]
     /// The number of partitions that share the silo's cache.
     var servedPartitionCount = 1
     /// Wakes the serving loop.
     let work = AsyncNotification()
-    /// Wakes the ``LaneReader`` when a lane may need more records from Kafka.
-    let laneDemand = AsyncNotification()
+    /// Wakes the ``BacklogReader`` when a backlog may need more records from Kafka.
+    let backlogDemand = AsyncNotification()
     /// Wakes the changelog follower when this silo is assigned the partition, or when a check of its progress is due.
     let assignment = AsyncNotification()
 
@@ -37,7 +37,7 @@ final class PartitionHost {
 
     /// Returns the bytes that a tenant has stored or reserved in this partition.
     func usage(of tenant: Tenant) -> Int {
-        partition.state.usage(of: tenant) + reserved[tenant] + reservedInLanes[tenant, default: 0]
+        partition.state.usage(of: tenant) + reserved[tenant] + reservedInBacklogs[tenant, default: 0]
     }
 }
 

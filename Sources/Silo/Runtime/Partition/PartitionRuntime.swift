@@ -245,7 +245,7 @@ actor PartitionRuntime: SiloActor {
         logger.debug("Serving")
         let event = await withTaskGroup(of: Void.self) { group in
             group.addTask { await self.pump(inputs) }
-            group.addTask { await self.readForLanes() }
+            group.addTask { await self.readForBacklogs() }
             let event = await loop(producer)
             group.cancelAll()
             return event
@@ -275,7 +275,7 @@ actor PartitionRuntime: SiloActor {
         }
     }
 
-    private func readForLanes() async { await LaneReader(host: host).run() }
+    private func readForBacklogs() async { await BacklogReader(host: host).run() }
 
     private func loop(_ producer: any TransactionSink) async -> PartitionLifecycle.Event {
         defer { producer.announce(isBusy: false) }
@@ -284,7 +284,7 @@ actor PartitionRuntime: SiloActor {
             do { try await storage.prepareBatch() } catch { return .failed(error) }
             let next = partition.next(at: now)
             capacity.notify()
-            if !partition.lanes.isEmpty { host.laneDemand.notify() }
+            if !partition.backlogs.isEmpty { host.backlogDemand.notify() }
             switch next {
             case .wait:
                 producer.announce(isBusy: false)

@@ -403,7 +403,7 @@ final class PartitionStorage: PartitionComponent {
             let pinned = changedGrains.union(loading.keys)
             let recent = exchange(&recent, with: [])
             let size = budget / 4 * 3
-            let reminded = partition.lanes.remindedGrains
+            let reminded = partition.backlogs.remindedGrains
             partition.state.evict(downTo: size, pinned: pinned, recent: recent, reminded: reminded, at: time)
         }
         guard partition.state.hasStoredTimers(dueBy: time), let cursor = partition.state.stored?.timerCursor else {

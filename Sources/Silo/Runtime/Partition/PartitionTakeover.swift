@@ -257,29 +257,29 @@ final class PartitionTakeover: PartitionComponent {
         let records = partition.reading?.count ?? 0
         try await follower.storage.finishRestore()
         var restored = partition.takeState()
-        let shared = try resume(lane: nil, of: restored, manifest, watermarks: watermarks)
-        var lanes: [String: [String: Int64]] = [:]
-        for (name, _) in restored.progress?.laneOffsets ?? [:] {
-            lanes[name] = try resume(lane: name, of: restored, manifest, watermarks: watermarks).offsets
+        let shared = try resume(backlog: nil, of: restored, manifest, watermarks: watermarks)
+        var backlogs: [String: [String: Int64]] = [:]
+        for (name, _) in restored.progress?.backlogOffsets ?? [:] {
+            backlogs[name] = try resume(backlog: name, of: restored, manifest, watermarks: watermarks).offsets
         }
         restored.inputResets = shared.resets
         await restored.change(beside: executor) { $0.finishRestore() }
-        partition.install(restored, at: shared.offsets, lanePositions: lanes, ends: watermarks.mapValues(\.high))
+        partition.install(restored, at: shared.offsets, backlogPositions: backlogs, ends: watermarks.mapValues(\.high))
         return records
     }
 
-    /// Returns the offsets at which a lane resumes, or the shared offsets if `lane` is `nil`, and the offset resets
-    /// that they reflect.
+    /// Returns the offsets at which a backlog resumes, or the shared offsets if `backlog` is `nil`, and the offset
+    /// resets that they reflect.
     private func resume(
-        lane: String?, of restored: PartitionState, _ manifest: ClusterManifest,
+        backlog: String?, of restored: PartitionState, _ manifest: ClusterManifest,
         watermarks: [String: (low: Int64, high: Int64)]
     ) throws -> (offsets: [String: Int64], resets: [String: Int64]) {
-        let recorded = restored.progress?.offsets(ofLane: lane)
+        let recorded = restored.progress?.offsets(ofBacklog: backlog)
         let resumed = manifest.resume(
             partition: number, offsets: recorded, resets: restored.progress?.inputResets ?? [:],
             starts: watermarks.mapValues(\.low))
         let starts = try restored.inputOffsets(
-            of: number, lane: lane, watermarks: watermarks, acceptsGaps: context.acceptsInputGaps,
+            of: number, backlog: backlog, watermarks: watermarks, acceptsGaps: context.acceptsInputGaps,
             overrides: resumed.offsets)
         for (topic, next) in recorded ?? [:] {
             guard let start = starts[topic], start > next else { continue }

@@ -54,7 +54,7 @@ extension Partition {
     }
 
     fileprivate mutating func isIdle(at now: Now) -> Bool {
-        isServing && !isRunning && mailbox.isEmpty && events.isEmpty && pending.isEmpty && lanes.isEmpty
+        isServing && !isRunning && mailbox.isEmpty && events.isEmpty && pending.isEmpty && backlogs.isEmpty
             && state.nextDue.map { $0 > state.time(at: now) } ?? true
     }
 }

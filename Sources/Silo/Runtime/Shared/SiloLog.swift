@@ -59,7 +59,7 @@ package protocol SiloLog: Sendable {
     /// Reads input topics from the given offsets.
     func openInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource
     /// Reads input topics from the given offsets, although ``openInputs(at:)`` is reading the same partitions.
-    func openLaneInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource
+    func openBacklogInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource
     /// Returns the first offset and the end offset of a partition.
     func watermarks(of place: TopicPartition) async throws(KafkaError) -> (low: Int64, high: Int64)
     func close() async
@@ -71,7 +71,7 @@ struct KafkaSiloLog: SiloLog {
     private let logger: Logger
     private let admin: Admin
     private let inputs: PartitionConsumer
-    private let laneInputs = LazyConsumer()
+    private let backlogInputs = LazyConsumer()
     private let changelogs: PartitionConsumer
     private let heartbeats: PartitionConsumer
     private let groupOffsets: GroupOffsetWriter
@@ -132,8 +132,8 @@ struct KafkaSiloLog: SiloLog {
         try await inputs.open(offsets.mapValues { .offset($0) })
     }
 
-    func openLaneInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource {
-        try await laneInputs.consumer(configuration.kafka, logger: logger).open(offsets.mapValues { .offset($0) })
+    func openBacklogInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource {
+        try await backlogInputs.consumer(configuration.kafka, logger: logger).open(offsets.mapValues { .offset($0) })
     }
 
     func watermarks(of place: TopicPartition) async throws(KafkaError) -> (low: Int64, high: Int64) {
@@ -144,7 +144,7 @@ struct KafkaSiloLog: SiloLog {
         await groupOffsets.close()
         await heartbeats.close()
         await inputs.close()
-        await laneInputs.close()
+        await backlogInputs.close()
         await changelogs.close()
         await admin.close()
     }

@@ -40,8 +40,8 @@ import Testing
         func openInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource {
             try await log.openInputs(at: offsets)
         }
-        func openLaneInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource {
-            try await log.openLaneInputs(at: offsets)
+        func openBacklogInputs(at offsets: [TopicPartition: Int64]) async throws(KafkaError) -> any RecordSource {
+            try await log.openBacklogInputs(at: offsets)
         }
         func watermarks(of place: TopicPartition) async throws(KafkaError) -> (low: Int64, high: Int64) {
             try await log.watermarks(of: place)

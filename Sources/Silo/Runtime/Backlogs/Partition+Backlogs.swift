@@ -3,34 +3,34 @@ import OrchestraCore
 import OrchestraGrains
 import OrchestraKafka
 
-/// Moves slow tenants into lanes, and forms the batches of those lanes. See ``TenantLanes``.
+/// Moves slow tenants into backlogs, and forms the batches of those backlogs. See ``TenantBacklogs``.
 extension Partition {
-    /// The age of a lane's oldest record from which its tenant cannot start more workflows.
-    private static let maximumLaneDelay = Duration.seconds(60)
+    /// The age of a backlog's oldest record from which its tenant cannot start more workflows.
+    private static let maximumBacklogDelay = Duration.seconds(60)
 
     /// Returns the offsets before which all records of a grain's tenant have been processed.
     func tenantOffsets(for grain: GrainID) -> [String: Int64] {
-        lanes.processedOffsets(for: grain, shared: processedOffsets)
+        backlogs.processedOffsets(for: grain, shared: processedOffsets)
     }
 
-    /// Opens the lanes that the last commit has recorded.
+    /// Opens the backlogs that the last commit has recorded.
     ///
     /// - Parameters:
-    ///   - offsets: The offsets at which each lane resumes, by the name of its tenant.
+    ///   - offsets: The offsets at which each backlog resumes, by the name of its tenant.
     ///   - handledTopics: The topics that this silo reads.
-    mutating func restoreLanes(at offsets: [String: [String: Int64]], handledTopics: Set<String>) {
-        lanes = TenantLanes()
+    mutating func restoreBacklogs(at offsets: [String: [String: Int64]], handledTopics: Set<String>) {
+        backlogs = TenantBacklogs()
         for (name, offsets) in offsets.sorted(by: { $0.key < $1.key }) {
-            let records = LaneRecords(
+            let records = BacklogRecords(
                 of: Tenant(stored: name), at: offsets.filter { handledTopics.contains($0.key) },
                 unhandledOffsets: offsets.filter { !handledTopics.contains($0.key) }, limits: limits)
-            lanes.open(TenantLane(records, limits: limits))
+            backlogs.open(TenantBacklog(records, limits: limits))
         }
     }
 
     /// Returns whether a tenant has so many unprocessed records that it must not add more.
     func isFarBehind(_ tenant: Tenant, at now: Timestamp) -> Bool {
-        lanes[tenant]?.records.oldestTime.map { now.duration(since: $0) > Partition.maximumLaneDelay } ?? false
+        backlogs[tenant]?.records.oldestTime.map { now.duration(since: $0) > Partition.maximumBacklogDelay } ?? false
     }
 
     // MARK: Splitting a batch
@@ -38,12 +38,12 @@ extension Partition {
     /// Returns whether slow tenants may leave a batch.
     ///
     /// They may not while the partition looks for the input that causes a crash or an abort, because that input must
-    /// run by itself. The remaining parts of an aborted batch must not overtake a lane either.
+    /// run by itself. The remaining parts of an aborted batch must not overtake a backlog either.
     func canSplit(_ batch: Batch) -> Bool {
         !isSuspicious && !batch.isIsolated && batch.contentAborts == 0 && pending.isEmpty
     }
 
-    /// Moves the inputs of slow tenants from a batch to their lanes. The rest of the batch commits next.
+    /// Moves the inputs of slow tenants from a batch to their backlogs. The rest of the batch commits next.
     ///
     /// - Parameters:
     ///   - batch: The running batch.
@@ -53,39 +53,41 @@ extension Partition {
     mutating func split(
         _ batch: Batch, leavingBehind tenants: [Tenant], finishedJobs: [GrainJob], at instant: ContinuousClock.Instant
     ) {
-        moveToLanes(inputsOf: tenants, in: batch, finishedJobs: finishedJobs) { lane, part in
-            lane.turns = .running(part, since: instant)
+        moveToBacklogs(inputsOf: tenants, in: batch, finishedJobs: finishedJobs) { backlog, part in
+            backlog.turns = .running(part, since: instant)
         }
     }
 
-    /// Returns the inputs of tenants from a batch to their lanes, which run them in smaller batches. The rest of the
+    /// Returns the inputs of tenants from a batch to their backlogs, which run them in smaller batches. The rest of the
     /// batch runs again next.
     ///
     /// - Returns: The errors for the commands that no longer fit into the mailbox.
     mutating func postpone(inputsOf tenants: [Tenant], in batch: Batch) -> PendingReplies {
         var calls: [PendingCall] = []
-        moveToLanes(inputsOf: tenants, in: batch, finishedJobs: nil) { lane, part in
-            lane.takeBack(part)
+        moveToBacklogs(inputsOf: tenants, in: batch, finishedJobs: nil) { backlog, part in
+            backlog.takeBack(part)
             calls += part.calls
         }
         return PendingReplies(rejections: mailbox.putBack(calls))
     }
 
     /// Passes each tenant's part of a batch to `place`, and queues the rest of the batch.
-    private mutating func moveToLanes(
-        inputsOf tenants: [Tenant], in batch: Batch, finishedJobs: [GrainJob]?, place: (inout TenantLane, Batch) -> Void
+    private mutating func moveToBacklogs(
+        inputsOf tenants: [Tenant], in batch: Batch, finishedJobs: [GrainJob]?,
+        place: (inout TenantBacklog, Batch) -> Void
     ) {
         switch batch.source {
-        case .lane(let tenant):
-            lanes.update(tenant) { place(&$0, batch) }
+        case .backlog(let tenant):
+            backlogs.update(tenant) { place(&$0, batch) }
             inFlight = []
         case .shared(let skipped):
             var rest = batch
             for tenant in tenants {
-                var lane = TenantLane(LaneRecords(of: tenant, at: processedOffsets, limits: limits), limits: limits)
-                lane.records.read(batch.events, from: processedOffsets, isBounded: false)
-                place(&lane, rest.splitOff(inputsOf: tenant))
-                lanes.open(lane)
+                var backlog = TenantBacklog(
+                    BacklogRecords(of: tenant, at: processedOffsets, limits: limits), limits: limits)
+                backlog.records.read(batch.events, from: processedOffsets, isBounded: false)
+                place(&backlog, rest.splitOff(inputsOf: tenant))
+                backlogs.open(backlog)
             }
             rest.source = .shared(skipping: skipped.union(tenants))
             rest.finishedJobs = finishedJobs
@@ -94,41 +96,41 @@ extension Partition {
         }
     }
 
-    /// Records that the turns of a lane have ended, so that their batch can commit.
+    /// Records that the turns of a backlog have ended, so that their batch can commit.
     mutating func finishTurns(of tenant: Tenant, jobs: [GrainJob], at instant: ContinuousClock.Instant) {
-        lanes.update(tenant) { $0.finishTurns(jobs: jobs, at: instant) }
+        backlogs.update(tenant) { $0.finishTurns(jobs: jobs, at: instant) }
     }
 
     // MARK: Forming batches
 
-    /// Returns the next batch of a lane.
-    mutating func makeLaneBatch() -> Batch? {
-        guard !lanes.isEmpty else { return nil }
-        let conditions = TenantLane.Conditions(
+    /// Returns the next batch of a backlog.
+    mutating func makeBacklogBatch() -> Batch? {
+        guard !backlogs.isEmpty else { return nil }
+        let conditions = TenantBacklog.Conditions(
             sharedOffsets: processedOffsets, mayConsumeRecords: mayConsumeRecords, mayFireTimers: mayFireTimers,
             timersWaitForRecords: !isOverBudget)
-        return lanes.nextBatch(conditions, mailbox: &mailbox)
+        return backlogs.nextBatch(conditions, mailbox: &mailbox)
     }
 
-    /// Updates the lanes after a batch. Call it before the shared offsets advance.
-    mutating func advanceLanes(past batch: Batch) {
+    /// Updates the backlogs after a batch. Call it before the shared offsets advance.
+    mutating func advanceBacklogs(past batch: Batch) {
         switch batch.source {
-        case .lane(let tenant): lanes.update(tenant) { $0.records.remove(batch.events) }
-        case .shared: lanes.updateAll { [processedOffsets] in $0.records.read(batch.events, from: processedOffsets) }
+        case .backlog(let tenant): backlogs.update(tenant) { $0.records.remove(batch.events) }
+        case .shared: backlogs.updateAll { [processedOffsets] in $0.records.read(batch.events, from: processedOffsets) }
         }
     }
 
     // MARK: Reading records from Kafka
 
-    /// Returns the next read of records that a lane had no room for.
-    mutating func nextLaneRead() -> LaneRead? { lanes.nextRead(before: processedOffsets) }
+    /// Returns the next read of records that a backlog had no room for.
+    mutating func nextBacklogRead() -> BacklogRead? { backlogs.nextRead(before: processedOffsets) }
 
-    /// Passes the next page of a read to its lane, and returns whether to read another.
-    mutating func advance(_ read: inout LaneRead, with events: [RecordStreamEvent]) -> Bool {
-        lanes.update(read.tenant) { [read] in $0.records.read(events, from: read.positions) }
+    /// Passes the next page of a read to its backlog, and returns whether to read another.
+    mutating func advance(_ read: inout BacklogRead, with events: [RecordStreamEvent]) -> Bool {
+        backlogs.update(read.tenant) { [read] in $0.records.read(events, from: read.positions) }
         read.advance(past: events)
         return !read.isExhausted
-            && lanes[read.tenant]?.records.needsEvents(from: read.positions, before: processedOffsets) == true
+            && backlogs[read.tenant]?.records.needsEvents(from: read.positions, before: processedOffsets) == true
     }
 }
 
@@ -136,20 +138,20 @@ extension Batch {
     /// The number of records, calls or reminders, whichever is the largest.
     var largestInputCount: Int { max(recordCount, calls.count, timers.count) }
 
-    /// Returns whether the lane of a tenant could run that tenant's inputs in smaller batches.
+    /// Returns whether the backlog of a tenant could run that tenant's inputs in smaller batches.
     func canDivideInputs(of tenant: Tenant) -> Bool { tenant != .none && inputs(of: tenant).largestInputCount > 1 }
 
-    /// Returns the inputs of a tenant as a batch of its lane.
+    /// Returns the inputs of a tenant as a batch of its backlog.
     private func inputs(of tenant: Tenant) -> Batch {
         var part = Batch()
-        part.source = .lane(tenant)
+        part.source = .backlog(tenant)
         part.events = events.filter { if case .record(let record) = $0 { record.tenant == tenant } else { false } }
         part.calls = calls.filter { $0.tenant == tenant }
         part.timers = timers.filter { $0.tenant == tenant }
         return part
     }
 
-    /// Removes the calls and reminders of a tenant, and returns them and its records as a batch of its lane.
+    /// Removes the calls and reminders of a tenant, and returns them and its records as a batch of its backlog.
     ///
     /// The records also stay in this batch, which advances the shared offsets past them.
     fileprivate mutating func splitOff(inputsOf tenant: Tenant) -> Batch {

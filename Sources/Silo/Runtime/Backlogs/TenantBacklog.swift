@@ -4,9 +4,9 @@ import OrchestraGrains
 
 /// The inputs of one tenant that a partition has set aside, so that the inputs of other tenants can overtake them.
 ///
-/// The tenant's commands stay in the partition's mailbox until the lane forms a batch. See ``TenantLanes``.
-struct TenantLane: Sendable {
-    /// The progress of the lane's current batch.
+/// The tenant's commands stay in the partition's mailbox until the backlog forms a batch. See ``TenantBacklogs``.
+struct TenantBacklog: Sendable {
+    /// The progress of the backlog's current batch.
     enum Turns: Sendable {
         /// No turns run in the background.
         case idle
@@ -38,7 +38,7 @@ struct TenantLane: Sendable {
     /// The time that the records and reminders of one batch should take. The tenant's commands wait that long.
     private static let targetBatchTime = Duration.seconds(1)
 
-    var records: LaneRecords
+    var records: BacklogRecords
     /// The reminders that are due, in the order of their due times.
     var timers: Deque<TimerEntry> = []
     var turns = Turns.idle
@@ -47,7 +47,7 @@ struct TenantLane: Sendable {
     private var batchSize: Int
     private let limits: GrainLimits
 
-    init(_ records: LaneRecords, limits: GrainLimits) {
+    init(_ records: BacklogRecords, limits: GrainLimits) {
         self.records = records
         self.limits = limits
         batchSize = limits.maximumBatchRecords
@@ -63,7 +63,7 @@ struct TenantLane: Sendable {
         }
     }
 
-    /// Returns whether the lane has nothing to do, and is level with the shared offsets.
+    /// Returns whether the backlog has nothing to do, and is level with the shared offsets.
     func canClose(at sharedOffsets: [String: Int64], mailbox: CallMailbox) -> Bool {
         guard startedBatch == nil, timers.isEmpty, records.isLevel(with: sharedOffsets) else { return false }
         // A shared batch would take all commands at once again.
@@ -71,7 +71,7 @@ struct TenantLane: Sendable {
     }
 
     /// Takes back the reminders of a batch that was too large, and makes the next batches smaller. The records have not
-    /// left the lane.
+    /// left the backlog.
     mutating func takeBack(_ batch: Batch) {
         timers.prepend(contentsOf: batch.timers)
         batchSize = max(batch.largestInputCount / 4, 1)
@@ -85,8 +85,8 @@ struct TenantLane: Sendable {
     /// Records that the turns in the background have ended, and sizes the next batch by the time that they took.
     mutating func finishTurns(jobs: [GrainJob], at instant: ContinuousClock.Instant) {
         guard case .running(var batch, let start) = turns else { return }
-        let time = instant - start + TenantLanes.splitTimeout
-        let count = Double(batch.inputCount) * (TenantLane.targetBatchTime / time)
+        let time = instant - start + TenantBacklogs.splitTimeout
+        let count = Double(batch.inputCount) * (TenantBacklog.targetBatchTime / time)
         batchSize = min(max(Int(count), 1), limits.maximumBatchRecords)
         batch.finishedJobs = jobs
         turns = .finished(batch)
@@ -136,7 +136,7 @@ struct TenantLane: Sendable {
         of kinds: [InputKind], limit: Int, _ conditions: Conditions, mailbox: inout CallMailbox
     ) -> Batch? {
         var batch = Batch()
-        batch.source = .lane(tenant)
+        batch.source = .backlog(tenant)
         if kinds.contains(.calls) {
             batch.calls = mailbox.dequeue(maximum: limit) { [tenant] in $0.tenant == tenant }
         }

@@ -47,13 +47,13 @@ def test_other_tenants_overtake_slow_records_and_nothing_is_lost(clusters, tmp_p
     brake.touch()
     for _ in range(SLOW_TURNS):
         slow.start("Telling", {"word": f"be slow while {brake}"})
-    # These records do not fit into the lane's memory, so it must read them from Kafka again.
+    # These records do not fit into the backlog's memory, so it must read them from Kafka again.
     large = [slow.start("Tagged", {"attributes": {}, "padding": os.urandom(300_000).hex()}) for _ in range(12)]
 
     for _ in range(5):
         tell(other)
     eventually("the other tenant's commands have arrived", lambda: count(other) == 5)
-    backup = tmp_path / "lanes.backup"
+    backup = tmp_path / "backlogs.backup"
     cluster.command("backup", backup)
 
     cluster.replace("silo-1")

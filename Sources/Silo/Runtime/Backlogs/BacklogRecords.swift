@@ -3,10 +3,10 @@ import OrchestraCore
 import OrchestraGrains
 import OrchestraKafka
 
-/// The unprocessed records of a ``TenantLane``, and its offsets in the input topics.
+/// The unprocessed records of a ``TenantBacklog``, and its offsets in the input topics.
 ///
-/// Only the next records are in memory. The others stay in Kafka, and ``LaneReader`` reads them when there is room.
-struct LaneRecords: Sendable {
+/// Only the next records are in memory. The others stay in Kafka, and ``BacklogReader`` reads them when there is room.
+struct BacklogRecords: Sendable {
     /// The tenant's unprocessed records in one topic.
     private struct Topic {
         var records: Deque<ConsumedRecord> = []
@@ -64,7 +64,7 @@ struct LaneRecords: Sendable {
     /// - Parameters:
     ///   - events: The events of all tenants.
     ///   - start: The offsets at which the events begin.
-    ///   - isBounded: Whether to stop when the lane is full.
+    ///   - isBounded: Whether to stop when the backlog is full.
     mutating func read(_ events: [RecordStreamEvent], from start: [String: Int64], isBounded: Bool = true) {
         var positions = start
         for event in events {
@@ -88,7 +88,7 @@ struct LaneRecords: Sendable {
         topics.filter { name, _ in isBehind(sharedOffsets, in: name) && fill(of: name) < 0.5 }.mapValues(\.readOffset)
     }
 
-    /// Returns whether the lane needs the next events of a reader that is at the given positions.
+    /// Returns whether the backlog needs the next events of a reader that is at the given positions.
     func needsEvents(from positions: [String: Int64], before sharedOffsets: [String: Int64]) -> Bool {
         positions.contains { name, position in
             guard let topic = topics[name], position <= topic.readOffset else { return false }
@@ -104,14 +104,14 @@ struct LaneRecords: Sendable {
     /// Returns the fraction of its memory that a topic uses.
     private func fill(of name: String) -> Double {
         guard let topic = topics[name] else { return 0 }
-        let maximumCount = limits.maximumBatchRecords * LaneRecords.bufferedBatches
+        let maximumCount = limits.maximumBatchRecords * BacklogRecords.bufferedBatches
         return max(
             Double(topic.records.count) / Double(maximumCount), Double(topic.bytes) / Double(limits.maximumBatchBytes))
     }
 
     // MARK: Forming batches
 
-    /// Returns the oldest records. They stay in the lane until they are passed to ``remove(_:)``.
+    /// Returns the oldest records. They stay in the backlog until they are passed to ``remove(_:)``.
     func oldest(limit: Int) -> [RecordStreamEvent] {
         var queues = topics.sorted { $0.key < $1.key }.map { $0.value.records[...] }
         var events: [RecordStreamEvent] = []
@@ -134,7 +134,7 @@ struct LaneRecords: Sendable {
         }
     }
 
-    /// Returns the time up to which the lane has no records other than `events`.
+    /// Returns the time up to which the backlog has no records other than `events`.
     ///
     /// A later reminder must wait, because it could time out a step whose result has arrived in time.
     func completeTime(after events: [RecordStreamEvent], before sharedOffsets: [String: Int64]) -> Timestamp {

@@ -1,19 +1,19 @@
 import OrchestraCore
 import OrchestraKafka
 
-/// Reads the input topics a second time, for the records that lanes had no room for.
-final class LaneReader: PartitionComponent {
+/// Reads the input topics a second time, for the records that backlogs had no room for.
+final class BacklogReader: PartitionComponent {
     let host: PartitionHost
 
     init(host: PartitionHost) {
         self.host = host
     }
 
-    /// Serves one lane after another until the task is cancelled or a read fails.
+    /// Serves one backlog after another until the task is cancelled or a read fails.
     func run() async {
         while !Task.isCancelled {
-            guard let read = partition.nextLaneRead() else {
-                await host.laneDemand.wait()
+            guard let read = partition.nextBacklogRead() else {
+                await host.backlogDemand.wait()
                 continue
             }
             do throws(KafkaError) {
@@ -27,17 +27,17 @@ final class LaneReader: PartitionComponent {
         }
     }
 
-    private func perform(_ start: LaneRead) async throws(KafkaError) {
+    private func perform(_ start: BacklogRead) async throws(KafkaError) {
         var read = start
         let offsets = Dictionary(uniqueKeysWithValues: read.positions.map { (place(in: $0.key), $0.value) })
-        let source = try await context.log.openLaneInputs(at: offsets)
+        let source = try await context.log.openBacklogInputs(at: offsets)
         var pages = InputPages(source, limits: partition.limits)
         do throws(KafkaError) {
             var needsMore = true
             while needsMore {
                 let events = try await pages.next()
                 needsMore = partition.advance(&read, with: events)
-                // The lane's offsets may have passed the records of other tenants, for which a query was waiting.
+                // The backlog's offsets may have passed the records of other tenants, for which a query was waiting.
                 PendingReplies(queries: partition.removeReadyQueries(committed: EmptyCollection())).send()
                 host.work.notify()
             }

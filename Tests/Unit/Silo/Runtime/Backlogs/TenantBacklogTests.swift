@@ -10,7 +10,7 @@ import Testing
 @testable import OrchestraSilo
 
 /// Tests that a tenant whose turn does not end delays only its own grains.
-@Suite(.timeLimit(.minutes(5))) struct TenantLaneTests {
+@Suite(.timeLimit(.minutes(5))) struct TenantBacklogTests {
     private func makeBench(log: MemoryLog = MemoryLog(), codec: MemoryCodec = MemoryCodec()) throws -> PartitionBench {
         try PartitionBench(log: log, codec: codec, grains: [Counter.self, Sleeper.self]) { limits in
             limits.turnTime = .seconds(600)
@@ -18,23 +18,23 @@ import Testing
         }
     }
 
-    /// Starts a turn that lasts until ``Sleeper/wake(_:)``, and waits until its tenant has a lane.
+    /// Starts a turn that lasts until ``Sleeper/wake(_:)``, and waits until its tenant has a backlog.
     private func stall(_ key: String, on bench: PartitionBench) async throws {
         try bench.order("sleep", key: key)
-        try await eventually("the tenant has a lane") {
-            Sleeper.probe.count(of: "begun \(key)") == 1 && bench.runtime.withPartition { !$0.lanes.isEmpty }
+        try await eventually("the tenant has a backlog") {
+            Sleeper.probe.count(of: "begun \(key)") == 1 && bench.runtime.withPartition { !$0.backlogs.isEmpty }
         }
     }
 
-    private func waitForLanesToClose(on bench: PartitionBench) async throws {
+    private func waitForBacklogsToClose(on bench: PartitionBench) async throws {
         try await bench.idle()
-        try await eventually("the lane has caught up") { bench.runtime.withPartition { $0.lanes.isEmpty } }
+        try await eventually("the backlog has caught up") { bench.runtime.withPartition { $0.backlogs.isEmpty } }
     }
 
     @Test func recordsCallsAndRemindersOvertakeASlowTenant() async throws {
         try await makeBench().serve { bench in
             try await stall("~slow~overtaken", on: bench)
-            // The lane has room for 16 of these records, so it must read the others again.
+            // The backlog has room for 16 of these records, so it must read the others again.
             for _ in 0..<50 { try bench.order("add 1", key: "~slow~counter") }
             async let reply = bench.grain("~slow~called").send(Add(amount: 1))
             try bench.order("add 2", key: "~acme~counter")
@@ -43,17 +43,17 @@ import Testing
             try await eventually("the other tenant has run") { try await bench.total("~acme~counter") == 1_005 }
             #expect(try await bench.total("~acme~missing") == 0)
             #expect(bench.committed(try GrainID(type: Counter.type, key: "~slow~counter")) == nil)
-            // A query for a grain without state must wait for the records in the lane.
+            // A query for a grain without state must wait for the records in the backlog.
             async let early = bench.total("~slow~counter")
             try await eventually("the query waits") { bench.waitingQueries == 1 }
             Sleeper.wake("~slow~overtaken")
             let totals = try await [reply, early]
             #expect(totals == [1, 50])
-            try await waitForLanesToClose(on: bench)
+            try await waitForBacklogsToClose(on: bench)
         }
     }
 
-    @Test func theNextOwnerContinuesALane() async throws {
+    @Test func theNextOwnerContinuesABacklog() async throws {
         let first = try makeBench()
         try await first.serve { bench in
             try await stall("~slow~handed-off", on: bench)
@@ -68,7 +68,7 @@ import Testing
             try await eventually("the turn runs again") { Sleeper.probe.count(of: "begun ~slow~handed-off") == 2 }
             _ = try await bench.grain("~acme~counter").send(Add(amount: 1))
             Sleeper.wake("~slow~handed-off")
-            try await waitForLanesToClose(on: bench)
+            try await waitForBacklogsToClose(on: bench)
             #expect(try await [bench.total("~slow~counter"), bench.total("~acme~counter")] == [30, 31])
         }
     }
@@ -85,7 +85,7 @@ import Testing
             bench.clock.advance(.seconds(61))
             #expect(await [admission(of: "~slow~new"), admission(of: "~acme~new")] == [.quotaExceeded, nil])
             Sleeper.wake("~slow~refused")
-            try await waitForLanesToClose(on: bench)
+            try await waitForBacklogsToClose(on: bench)
             #expect(await admission(of: "~slow~new") == nil)
         }
     }
@@ -96,7 +96,7 @@ import Testing
 
     /// Returns the highest number of large grains that one commit has changed.
     private func largestCommit(on bench: PartitionBench) throws -> Int {
-        let versions = try TenantLaneTests.largeKeys.map {
+        let versions = try TenantBacklogTests.largeKeys.map {
             bench.committed(try GrainID(type: Counter.type, key: $0))?.version
         }
         return Dictionary(grouping: versions) { $0 }.values.map(\.count).max() ?? 0
@@ -104,36 +104,36 @@ import Testing
 
     @Test func aTenantsLargeOutputIsDividedAmongTransactions() async throws {
         let bench = try PartitionBench { $0.maximumTenantOutputBytes = 4_500 }
-        for key in TenantLaneTests.largeKeys { try bench.order("grow 1000", key: key) }
+        for key in TenantBacklogTests.largeKeys { try bench.order("grow 1000", key: key) }
         try bench.order("add 1", key: "~acme~counter")
         try await bench.serve { bench in
-            try await waitForLanesToClose(on: bench)
+            try await waitForBacklogsToClose(on: bench)
             #expect(try largestCommit(on: bench) <= 4)
             #expect(bench.committed(try GrainID(type: Counter.type, key: "~acme~counter"))?.version == 1)
         }
     }
 
-    @Test(arguments: [TenantLane.InputKind.records, .timers])
-    func aTenantsLargeGrainsAreLoadedAFewAtATime(by input: TenantLane.InputKind) async throws {
+    @Test(arguments: [TenantBacklog.InputKind.records, .timers])
+    func aTenantsLargeGrainsAreLoadedAFewAtATime(by input: TenantBacklog.InputKind) async throws {
         try await withTemporaryDirectory { directory in
             let stores = LocalStores(directory: directory.path)
             let isReminder = input == .timers
             let first = try PartitionBench(stores: stores)
-            for key in TenantLaneTests.largeKeys { try first.order(isReminder ? "ring 1000" : "grow 1", key: key) }
+            for key in TenantBacklogTests.largeKeys { try first.order(isReminder ? "ring 1000" : "grow 1", key: key) }
             try await first.serveUntilIdle()
-            for key in TenantLaneTests.largeKeys where !isReminder { try first.order("add 1000", key: key) }
+            for key in TenantBacklogTests.largeKeys where !isReminder { try first.order("add 1000", key: key) }
             first.clock.advance(.seconds(2))
             let second = try PartitionBench(log: first.log, codec: first.codec, clock: first.clock, stores: stores) {
                 $0.maximumTenantLoadBytes = 1
             }
             try await second.serve { bench in
                 try await eventually("all grains have been loaded") {
-                    try TenantLaneTests.largeKeys.allSatisfy { key in
+                    try TenantBacklogTests.largeKeys.allSatisfy { key in
                         bench.committed(try GrainID(type: Counter.type, key: key))?.version ?? 0 > 1
                     }
                 }
                 #expect(try largestCommit(on: bench) < 10)
-                for key in TenantLaneTests.largeKeys { #expect(try await bench.total(key) == 1_000) }
+                for key in TenantBacklogTests.largeKeys { #expect(try await bench.total(key) == 1_000) }
             }
         }
     }

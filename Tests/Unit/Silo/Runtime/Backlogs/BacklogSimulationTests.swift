@@ -11,8 +11,8 @@ import Testing
 @testable import OrchestraSilo
 
 /// Drives a partition through random splits, aborts, reads and crashes, and checks that each input takes effect exactly
-/// once and in order. Batches are tiny, so that lanes overflow all the time.
-@Suite(.timeLimit(.minutes(5))) struct LaneSimulationTests {
+/// once and in order. Batches are tiny, so that backlogs overflow all the time.
+@Suite(.timeLimit(.minutes(5))) struct BacklogSimulationTests {
     private struct Simulation {
         static let keys = ["~slow~a", "~slow~b", "~other~a", "~third~a", "plain"]
         static let topics = ["orders", Topics.commands]
@@ -27,12 +27,12 @@ import Testing
         var log: [String: [ConsumedRecord?]] = Dictionary(uniqueKeysWithValues: topics.map { ($0, []) })
         /// The positions of the partition's shared reader.
         var positions: [String: Int64] = [:]
-        var laneRead: LaneRead?
+        var backlogRead: BacklogRead?
         var backgroundJobs: [Tenant: [GrainJob]] = [:]
         var expectedNotes: [String: [Int]] = [:]
         var expectedTotals: [String: Int] = [:]
         var splitCount = 0
-        var laneReadCount = 0
+        var backlogReadCount = 0
 
         init(seed: UInt64) throws {
             random = SeededGenerator(seed: seed)
@@ -61,8 +61,8 @@ import Testing
                 for event in events { positions[event.topic] = event.nextOffset }
                 partition.enqueue(events)
             }
-            readForLanes()
-            for tenant in partition.lanes.runningTenants where !isDisturbed || happens(oneIn: 15) {
+            readForBacklogs()
+            for tenant in partition.backlogs.runningTenants where !isDisturbed || happens(oneIn: 15) {
                 partition.finishTurns(
                     of: tenant, jobs: backgroundJobs.removeValue(forKey: tenant) ?? [], at: now.instant)
             }
@@ -118,11 +118,11 @@ import Testing
             return Array(events.prefix(.random(in: 1...4, using: &random)))
         }
 
-        private mutating func readForLanes() {
-            guard var current = laneRead ?? partition.nextLaneRead() else { return }
+        private mutating func readForBacklogs() {
+            guard var current = backlogRead ?? partition.nextBacklogRead() else { return }
             let events = read(from: current.positions)
-            laneRead = partition.advance(&current, with: events) ? current : nil
-            laneReadCount += 1
+            backlogRead = partition.advance(&current, with: events) ? current : nil
+            backlogReadCount += 1
         }
 
         // MARK: Batches
@@ -188,20 +188,20 @@ import Testing
             partition = Partition(0, knownTypes: [Counter.type], limits: origin.limits)
             partition.isAssigned = true
             partition.install(
-                state, at: positions, lanePositions: state.progress?.laneOffsets ?? [:],
+                state, at: positions, backlogPositions: state.progress?.backlogOffsets ?? [:],
                 ends: log.mapValues { Int64($0.count) })
             try partition.beginService(as: "n").send()
-            if happens(oneIn: 3) { partition.lanes.updateAll { $0.beginIsolation() } }
+            if happens(oneIn: 3) { partition.backlogs.updateAll { $0.beginIsolation() } }
             backgroundJobs = [:]
-            laneRead = nil
+            backlogRead = nil
         }
 
         // MARK: Checks
 
         func check() throws {
-            #expect(partition.lanes.isEmpty)
+            #expect(partition.backlogs.isEmpty)
             #expect(partition.state.progress?.earliestOffsets == log.mapValues { Int64($0.count) })
-            #expect(partition.state.progress?.laneOffsets == [:])
+            #expect(partition.state.progress?.backlogOffsets == [:])
             for key in Simulation.keys {
                 let id = try GrainID(type: Counter.type, key: key)
                 guard case .readable(let record) = partition.state.grains[id] else {
@@ -223,6 +223,6 @@ import Testing
         for _ in 0..<500 { try simulation.step(isDisturbed: true) }
         for _ in 0..<1_000 { try simulation.step(isDisturbed: false) }
         try simulation.check()
-        #expect(simulation.splitCount > 0 && simulation.laneReadCount > 0, "the run has used lanes")
+        #expect(simulation.splitCount > 0 && simulation.backlogReadCount > 0, "the run has used backlogs")
     }
 }

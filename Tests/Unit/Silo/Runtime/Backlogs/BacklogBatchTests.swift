@@ -7,8 +7,8 @@ import Testing
 @testable import OrchestraGrains
 @testable import OrchestraSilo
 
-/// Tests the batches that a lane forms.
-@Suite struct LaneBatchTests {
+/// Tests the batches that a backlog forms.
+@Suite struct BacklogBatchTests {
     private let tenant = Tenant(owning: "~slow~a")
     private let start = ContinuousClock.now
 
@@ -24,10 +24,10 @@ import Testing
         }
     }
 
-    private func makeLane(recordCount: Int64) -> TenantLane {
-        var records = LaneRecords(of: tenant, at: ["orders": 0], limits: GrainLimits())
+    private func makeBacklog(recordCount: Int64) -> TenantBacklog {
+        var records = BacklogRecords(of: tenant, at: ["orders": 0], limits: GrainLimits())
         records.read(events(count: recordCount), from: ["orders": 0])
-        return TenantLane(records, limits: GrainLimits())
+        return TenantBacklog(records, limits: GrainLimits())
     }
 
     private func reminder(dueAt milliseconds: Int64) throws -> TimerEntry {
@@ -35,7 +35,9 @@ import Testing
     }
 
     /// Forms a batch and removes its records, as its commit would. A command is always waiting if `hasCall` is `true`.
-    private func takeBatch(from lane: inout TenantLane, sharedOffset: Int64, hasCall: Bool = false) throws -> Batch? {
+    private func takeBatch(from backlog: inout TenantBacklog, sharedOffset: Int64, hasCall: Bool = false) throws
+        -> Batch?
+    {
         var mailbox = CallMailbox(maximumCount: 10, maximumBytes: 10_000)
         if hasCall {
             let request = GrainCallRequest(
@@ -43,57 +45,58 @@ import Testing
                 payload: [], timeLeft: .seconds(1))
             try mailbox.add(PendingCall(request, deadline: start))
         }
-        let conditions = TenantLane.Conditions(
+        let conditions = TenantBacklog.Conditions(
             sharedOffsets: ["orders": sharedOffset], mayConsumeRecords: true, mayFireTimers: true,
             timersWaitForRecords: true)
-        let batch = lane.nextBatch(conditions, mailbox: &mailbox)
-        lane.records.remove(batch?.events ?? [])
+        let batch = backlog.nextBatch(conditions, mailbox: &mailbox)
+        backlog.records.remove(batch?.events ?? [])
         return batch
     }
 
     /// Otherwise the reminder could time out a step whose result is among those records.
     @Test func aReminderWaitsForEarlierRecords() throws {
-        var lane = makeLane(recordCount: 0)
-        lane.timers = [try reminder(dueAt: 600)]
-        #expect(try takeBatch(from: &lane, sharedOffset: 1_000) == nil, "the records are still in Kafka")
-        lane.records.read(events(count: 1_000), from: ["orders": 0])
-        #expect(try takeBatch(from: &lane, sharedOffset: 1_000)?.timers.count == 0)
-        #expect(try takeBatch(from: &lane, sharedOffset: 1_000)?.timers.count == 1)
+        var backlog = makeBacklog(recordCount: 0)
+        backlog.timers = [try reminder(dueAt: 600)]
+        #expect(try takeBatch(from: &backlog, sharedOffset: 1_000) == nil, "the records are still in Kafka")
+        backlog.records.read(events(count: 1_000), from: ["orders": 0])
+        #expect(try takeBatch(from: &backlog, sharedOffset: 1_000)?.timers.count == 0)
+        #expect(try takeBatch(from: &backlog, sharedOffset: 1_000)?.timers.count == 1)
     }
 
-    /// A lane stays in isolation after its records have run, because few reminders do.
+    /// A backlog stays in isolation after its records have run, because few reminders do.
     @Test(arguments: [false, true])
     func aSlowBatchMakesTheNextOnesSmaller(isAfterCrashes: Bool) throws {
-        var lane = makeLane(recordCount: 2_000)
+        var backlog = makeBacklog(recordCount: 2_000)
         if isAfterCrashes {
-            lane.beginIsolation()
-            for _ in 0..<GrainLimits().maximumBatchRecords { _ = try takeBatch(from: &lane, sharedOffset: 1_000) }
+            backlog.beginIsolation()
+            for _ in 0..<GrainLimits().maximumBatchRecords { _ = try takeBatch(from: &backlog, sharedOffset: 1_000) }
         }
-        let slow = try #require(try takeBatch(from: &lane, sharedOffset: 1_000))
-        lane.turns = .running(slow, since: start)
-        lane.finishTurns(jobs: [], at: start + .seconds(100))
-        lane.turns = .idle
-        #expect(try (0..<3).map { _ in try takeBatch(from: &lane, sharedOffset: 1_000)?.recordCount } == [5, 10, 20])
+        let slow = try #require(try takeBatch(from: &backlog, sharedOffset: 1_000))
+        backlog.turns = .running(slow, since: start)
+        backlog.finishTurns(jobs: [], at: start + .seconds(100))
+        backlog.turns = .idle
+        #expect(
+            try (0..<3).map { _ in try takeBatch(from: &backlog, sharedOffset: 1_000)?.recordCount } == [5, 10, 20])
     }
 
     @Test func everyKindOfInputGetsItsTurnInIsolation() throws {
-        var lane = makeLane(recordCount: 1_000)
-        lane.timers = [try reminder(dueAt: 0)]
-        lane.beginIsolation()
-        let batches = try (0..<3).compactMap { _ in try takeBatch(from: &lane, sharedOffset: 1_000, hasCall: true) }
+        var backlog = makeBacklog(recordCount: 1_000)
+        backlog.timers = [try reminder(dueAt: 0)]
+        backlog.beginIsolation()
+        let batches = try (0..<3).compactMap { _ in try takeBatch(from: &backlog, sharedOffset: 1_000, hasCall: true) }
         #expect(
             batches.map { [$0.calls.count, $0.recordCount, $0.timers.count] } == [[1, 0, 0], [0, 1, 0], [0, 0, 1]])
         #expect(batches.map(\.isSuspect) == [false, true, true])
     }
 
-    @Test func aLaneKeepsItsOffsetInATopicThatTheSiloDoesNotHandle() {
+    @Test func aBacklogKeepsItsOffsetInATopicThatTheSiloDoesNotHandle() {
         var partition = Partition(0, knownTypes: [], limits: GrainLimits())
         let offsets = ["slow": ["orders": Int64(5), "retired": 100]]
         partition.install(
-            partition.state, at: ["orders": 5, "retired": 5_000], lanePositions: offsets, ends: ["orders": 5])
+            partition.state, at: ["orders": 5, "retired": 5_000], backlogPositions: offsets, ends: ["orders": 5])
         _ = partition.next(at: Now(instant: start, wall: time(0)))
-        #expect(partition.nextLaneRead() == nil)
-        #expect(partition.lanes.offsets(after: Batch()) == offsets)
+        #expect(partition.nextBacklogRead() == nil)
+        #expect(partition.backlogs.offsets(after: Batch()) == offsets)
     }
 
     @Test func aDrainCommitsTheRestOfASplitBatch() {
