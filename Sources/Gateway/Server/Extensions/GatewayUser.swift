@@ -178,7 +178,7 @@ public struct GatewayUser: Sendable {
             let application = cluster.asApplication
             let workflow = try application.grain(WorkflowGrain.self, key: key)
             do throws(OrchestraError) {
-                let status = try await workflow.query(GetSummary(), timeout: timeout).value
+                let status = try await workflow.query(GetStatus(), timeout: timeout).value
                 try await workflow.checkRun(is: runID, timeout: timeout)
                 let client = status.ownerID == caller.ownerID ? operationClient : application
                 return ConversationReference(id: key, runID: runID, cluster: client)

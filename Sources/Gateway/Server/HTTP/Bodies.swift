@@ -54,9 +54,9 @@ struct RequestBodies: Sendable {
             // parsed.
             let limit = limits.maximumInputSize + RequestBodies.envelopeSize
             if body.readableBytes > limit {
-                let (size, values) = body.withUnsafeReadableBytes(RequestBodies.measure)
-                if size > limit, !isLarge { try limits.check(inputSize: size) }
-                guard values <= RequestBodies.maximumValues else { throw RequestBodies.tooManyValues }
+                let measured = body.withUnsafeReadableBytes(JSONMeasurement.init(of:))
+                if measured.size > limit, !isLarge { try limits.check(inputSize: measured.size) }
+                guard measured.valueCount <= RequestBodies.maximumValues else { throw RequestBodies.tooManyValues }
             }
             return try await use(body)
         }
@@ -193,7 +193,7 @@ struct RequestBodies: Sendable {
         case .string(let text):
             guard levels > 0, text.utf8.count > smallStringSize, beginsLikeJSON(text) else { return }
             let bytes = Array(text.utf8)
-            remaining -= bytes.withUnsafeBytes(measure).values
+            remaining -= bytes.withUnsafeBytes(JSONMeasurement.init(of:)).valueCount
             guard remaining >= 0 else { throw tooManyValues }
             // A text that is not JSON has no strings inside it.
             guard let embedded = try? JSONValue(parsing: bytes) else { return }
@@ -232,28 +232,6 @@ struct RequestBodies: Sendable {
             _ = try parser.value()
         }
         return place
-    }
-
-    /// Returns a lower bound for the size of a JSON text, and its approximate number of values. The size ignores white
-    /// space outside strings, and counts each escape sequence as one byte.
-    private static func measure(_ text: UnsafeRawBufferPointer) -> (size: Int, values: Int) {
-        var size = 0
-        var values = 0
-        var index = 0
-        var isInString = false
-        while index < text.count {
-            let byte = text[index]
-            if isInString, byte == UInt8(ascii: "\\") {
-                index += index + 1 < text.count && text[index + 1] == UInt8(ascii: "u") ? 5 : 1
-            } else if byte == UInt8(ascii: "\"") {
-                isInString.toggle()
-            } else if !isInString, byte == UInt8(ascii: ",") || byte == UInt8(ascii: "[") || byte == UInt8(ascii: "{") {
-                values += 1
-            }
-            if isInString || byte > UInt8(ascii: " ") { size += 1 }
-            index += 1
-        }
-        return (size, values)
     }
 
     private func tooLarge(_ size: Int, _ limit: Int) -> Problem {

@@ -5,34 +5,14 @@ extension Payload {
     /// The approximate memory that each element or member of a decoded value needs, in bytes.
     private static let elementSize = 64
 
-    /// The approximate size of the value in memory when it has been decoded, in bytes. Many small objects need more than
-    /// ten times as much memory as their text.
+    /// The approximate size of the value in memory when it has been decoded, in bytes. Many small objects need more
+    /// than ten times as much memory as their text.
     var decodedSize: Int {
         guard isJSON else { return text.utf8.count }
         var text = text
-        return text.withUTF8 { $0.count + Payload.elementCount(inJSON: $0) * Payload.elementSize }
-    }
-
-    /// Counts the commas and the opening brackets that are outside strings.
-    private static func elementCount(inJSON bytes: UnsafeBufferPointer<UInt8>) -> Int {
-        let quote = UInt8(ascii: "\"")
-        let backslash = UInt8(ascii: "\\")
-        let separators = [",", "[", "{"].map(UInt8.init(ascii:))
-        var count = 0
-        var isInString = false
-        var index = 0
-        let end = bytes.count
-        // An iterator would take seconds for a large value in a debug build.
-        while index < end {
-            let byte = bytes[index]
-            index += byte == backslash ? 2 : 1
-            if byte == quote {
-                isInString.toggle()
-            } else if !isInString, separators.contains(byte) {
-                count += 1
-            }
+        return text.withUTF8 { bytes in
+            bytes.count + JSONMeasurement(of: UnsafeRawBufferPointer(bytes)).valueCount * Payload.elementSize
         }
-        return count
     }
 }
 

@@ -19,10 +19,7 @@ final class BacklogReader: PartitionComponent {
             do throws(KafkaError) {
                 try await perform(read)
             } catch {
-                guard !Task.isCancelled else { return }
-                partition.inputError = error
-                host.work.notify()
-                return
+                return host.failInputs(with: error)
             }
         }
     }

@@ -40,7 +40,13 @@ extension Partition {
     /// They may not while the partition looks for the input that causes a crash or an abort, because that input must
     /// run by itself. The remaining parts of an aborted batch must not overtake a backlog either.
     func canSplit(_ batch: Batch) -> Bool {
-        !isSuspicious && !batch.isIsolated && batch.contentAborts == 0 && pending.isEmpty
+        !isSuspicious && batch.isolation == .none && batch.contentAborts == 0 && pending.isEmpty
+    }
+
+    /// Returns whether the given tenants can wait for an unreachable grain while the other tenants continue.
+    func canWaitInBacklogs(_ tenants: Set<Tenant>, of batch: Batch) -> Bool {
+        guard case .backlog = batch.source else { return !tenants.contains(.none) && canSplit(batch) }
+        return batch.contentAborts == 0 && pending.isEmpty
     }
 
     /// Moves the inputs of slow tenants from a batch to their backlogs. The rest of the batch commits next.
@@ -58,14 +64,15 @@ extension Partition {
         }
     }
 
-    /// Returns the inputs of tenants from a batch to their backlogs, which run them in smaller batches. The rest of the
-    /// batch runs again next.
+    /// Returns the inputs of tenants from a batch to their backlogs. The rest of the batch runs again next.
     ///
     /// - Returns: The errors for the commands that no longer fit into the mailbox.
-    mutating func postpone(inputsOf tenants: [Tenant], in batch: Batch) -> PendingReplies {
+    mutating func postpone(
+        inputsOf tenants: [Tenant], in batch: Batch, because reason: TenantBacklog.Postponement
+    ) -> PendingReplies {
         var calls: [PendingCall] = []
         moveToBacklogs(inputsOf: tenants, in: batch, finishedJobs: nil) { backlog, part in
-            backlog.takeBack(part)
+            backlog.takeBack(part, because: reason)
             calls += part.calls
         }
         return PendingReplies(rejections: mailbox.putBack(calls))
@@ -138,8 +145,16 @@ extension Batch {
     /// The number of records, calls or reminders, whichever is the largest.
     var largestInputCount: Int { max(recordCount, calls.count, timers.count) }
 
-    /// Returns whether the backlog of a tenant could run that tenant's inputs in smaller batches.
-    func canDivideInputs(of tenant: Tenant) -> Bool { tenant != .none && inputs(of: tenant).largestInputCount > 1 }
+    /// The tenants whose backlogs could run their inputs in smaller batches.
+    var divisibleTenants: Set<Tenant> {
+        let recordTenants = events.compactMap { if case .record(let record) = $0 { record.tenant } else { nil } }
+        var divisible: Set<Tenant> = []
+        for tenants in [recordTenants, calls.map(\.tenant), timers.map(\.tenant)] {
+            var seen: Set<Tenant> = []
+            for tenant in tenants where tenant != .none && !seen.insert(tenant).inserted { divisible.insert(tenant) }
+        }
+        return divisible
+    }
 
     /// Returns the inputs of a tenant as a batch of its backlog.
     private func inputs(of tenant: Tenant) -> Batch {

@@ -25,6 +25,14 @@ struct TenantBacklog: Sendable {
         var timersWaitForRecords: Bool
     }
 
+    /// The reason why a tenant's inputs return to its backlog.
+    enum Postponement {
+        /// The inputs load or write too much for one batch, so the next batches are smaller.
+        case tooLarge
+        /// A turn cannot reach a grain that it queries, so the records and reminders wait until an instant.
+        case obstructed(until: ContinuousClock.Instant)
+    }
+
     enum InputKind: CaseIterable { case calls, records, timers }
 
     /// The search for an input that has crashed previous owners. The kinds of input take turns, and records and
@@ -42,6 +50,8 @@ struct TenantBacklog: Sendable {
     /// The reminders that are due, in the order of their due times.
     var timers: Deque<TimerEntry> = []
     var turns = Turns.idle
+    /// The instant until which records and reminders wait because a grain that their turns query is unreachable.
+    var obstructedUntil: ContinuousClock.Instant?
     private(set) var isolation: Isolation?
     /// The maximum number of inputs of each kind in the next batch.
     private var batchSize: Int
@@ -70,11 +80,13 @@ struct TenantBacklog: Sendable {
         return batchSize == limits.maximumBatchRecords || !mailbox.contains { $0.tenant == tenant }
     }
 
-    /// Takes back the reminders of a batch that was too large, and makes the next batches smaller. The records have not
-    /// left the backlog.
-    mutating func takeBack(_ batch: Batch) {
+    /// Takes back the reminders of a batch that cannot commit. The records have not left the backlog.
+    mutating func takeBack(_ batch: Batch, because reason: Postponement) {
         timers.prepend(contentsOf: batch.timers)
-        batchSize = max(batch.largestInputCount / 4, 1)
+        switch reason {
+        case .tooLarge: batchSize = max(batch.largestInputCount / 4, 1)
+        case .obstructed(let instant): obstructedUntil = instant
+        }
     }
 
     /// Runs as many of the next records and reminders one at a time as a batch of the previous owner can have had.
@@ -124,7 +136,7 @@ struct TenantBacklog: Sendable {
                     of: [kind], limit: remaining == nil ? batchSize : 1, conditions, mailbox: &mailbox)
             else { continue }
             if let remaining {
-                batch.isolate()
+                batch.isolation = .unrecorded
                 current.remaining[kind] = remaining > 1 ? remaining - 1 : nil
             }
             return batch
@@ -140,6 +152,7 @@ struct TenantBacklog: Sendable {
         if kinds.contains(.calls) {
             batch.calls = mailbox.dequeue(maximum: limit) { [tenant] in $0.tenant == tenant }
         }
+        guard obstructedUntil == nil else { return batch.isWithoutInput ? nil : batch }
         if kinds.contains(.records), conditions.mayConsumeRecords { batch.events = records.oldest(limit: limit) }
         if kinds.contains(.timers), conditions.mayFireTimers, !timers.isEmpty {
             let time = records.completeTime(after: batch.events, before: conditions.sharedOffsets)

@@ -15,6 +15,7 @@ import OrchestraKafka
 /// the shared offsets, it is closed.
 ///
 /// A tenant also gets a backlog if a batch would load or write too much for it. Its inputs then run in smaller batches.
+/// It gets one too if its turn cannot reach another grain, which the tenant can cause by overloading that grain.
 ///
 /// Every commit records the offsets of all backlogs. A record has been processed if it is before the offset of its
 /// tenant's backlog, or, if the tenant has no backlog, before the shared offset. Each record is therefore still
@@ -40,6 +41,9 @@ struct TenantBacklogs: Sendable {
         batchOrder.filter { if case .running = backlogs[$0]?.turns { true } else { false } }
     }
 
+    /// The earliest instant at which a backlog tries again to reach a grain.
+    var nextRetry: ContinuousClock.Instant? { backlogs.values.compactMap(\.obstructedUntil).min() }
+
     subscript(tenant: Tenant) -> TenantBacklog? { backlogs[tenant] }
 
     /// Adds the backlog of a tenant that has none. Shared batches have no inputs of the other tenants.
@@ -58,6 +62,13 @@ struct TenantBacklogs: Sendable {
 
     mutating func updateAll(_ change: (inout TenantBacklog) -> Void) {
         for tenant in batchOrder { update(tenant, change) }
+    }
+
+    /// Lets the backlogs continue whose wait for an unreachable grain has ended.
+    mutating func endObstructions(at now: ContinuousClock.Instant) {
+        updateAll { backlog in
+            if let end = backlog.obstructedUntil, end <= now { backlog.obstructedUntil = nil }
+        }
     }
 
     /// Closes the backlogs that have caught up, and returns whether there were any.
@@ -151,6 +162,6 @@ struct BacklogRead: Sendable {
 
     mutating func advance(past events: [RecordStreamEvent]) {
         pageCount += 1
-        for event in events { positions[event.topic] = max(event.nextOffset, positions[event.topic, default: 0]) }
+        positions.advance(past: events)
     }
 }

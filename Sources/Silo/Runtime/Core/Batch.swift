@@ -13,6 +13,14 @@ package struct Batch: Sendable {
         case backlog(Tenant)
     }
 
+    /// Whether the batch's only input runs by itself because it may crash this process.
+    enum Isolation {
+        case none
+        /// The input must be recorded as a suspect before it runs.
+        case unrecorded
+        case recorded
+    }
+
     var source = Source.shared(skipping: [])
     /// The batch's jobs, if they have already run as a part of a batch that was split.
     var finishedJobs: [GrainJob]?
@@ -28,20 +36,12 @@ package struct Batch: Sendable {
     package var commitsPositions = false
     /// The number of times that the batch's transaction was aborted because of its content.
     package var contentAborts = 0
-    /// Whether to record the batch's only input as a suspect before running it, because it may crash this process.
-    package var isSuspect = false
-    /// Whether the batch's only input may crash this process. Unlike ``isSuspect``, this stays set after it is
-    /// recorded.
-    private(set) var isIsolated = false
+    var isolation = Isolation.none
 
     package init() {}
 
-    /// Marks the batch's only input as one that may crash this process.
-    mutating func isolate() {
-        isSuspect = true
-        isIsolated = true
-    }
-
+    /// Whether to record the batch's only input as a suspect before running it.
+    package var isSuspect: Bool { isolation == .unrecorded }
     package var recordCount: Int { events.count { if case .record = $0 { true } else { false } } }
     package var inputCount: Int { recordCount + calls.count + timers.count }
     /// Whether the batch has no records, calls or timers. Such a batch can only advance positions.
@@ -64,13 +64,7 @@ package struct Batch: Sendable {
     package func positions(from start: [String: Int64]) -> [String: Int64] {
         guard case .shared = source else { return start }
         var result = start
-        for event in events {
-            switch event {
-            case .record(let record): result[record.topicPartition.topic] = record.offset + 1
-            case .endOfPartition(let source, let nextOffset):
-                result[source.topic] = max(nextOffset, result[source.topic] ?? nextOffset)
-            }
-        }
+        result.advance(past: events)
         return result
     }
 
@@ -98,7 +92,7 @@ package struct Batch: Sendable {
         var rest = self
         var singles = [Batch]()
         rest.contentAborts = 0
-        rest.isSuspect = false
+        if rest.isSuspect { rest.isolation = .recorded }
         rest.finishedJobs = nil
         while !rest.isWithoutInput { singles.append(rest.removeFirstInput()) }
         return rest.events.isEmpty ? singles : singles + [rest]
@@ -119,6 +113,13 @@ package struct Batch: Sendable {
             single.timers = [timers.removeFirst()]
         }
         return single
+    }
+}
+
+extension [String: Int64] {
+    /// Moves the offset of each topic past the given events.
+    mutating func advance(past events: [RecordStreamEvent]) {
+        for event in events { self[event.topic] = Swift.max(event.nextOffset, self[event.topic, default: 0]) }
     }
 }
 

@@ -15,7 +15,7 @@ extension Partition {
     package static let positionDelay = Duration.seconds(5)
     private static let abortBackoff = Duration.milliseconds(200)
     /// The retry delay when the schema registry, or the owner of a grain that a turn queries, is unreachable.
-    private static let unavailableBackoff = Duration.seconds(1)
+    static let unavailableBackoff = Duration.seconds(1)
 
     // MARK: Forming batches
 
@@ -47,6 +47,7 @@ extension Partition {
         pausedUntil = nil
         if let first = pending.popFirst() { return .run(first) }
         if let obstructedUntil, obstructedUntil <= now.instant { self.obstructedUntil = nil }
+        backlogs.endObstructions(at: now.instant)
         if let recordsBlockedUntil, recordsBlockedUntil <= now.instant { self.recordsBlockedUntil = nil }
         // A commit must remove the offsets of a closed backlog, or they would fall behind the retention of the topics.
         if !backlogs.isEmpty, backlogs.closeFinished(at: processedOffsets, mailbox: mailbox), positionsAheadSince == nil
@@ -107,7 +108,7 @@ extension Partition {
         timerWasLast = !batch.timers.isEmpty
         if !timerWasLast { callsWereLast = !batch.calls.isEmpty }
         let isAlone = isIsolating || suspectsTimers && !batch.timers.isEmpty
-        if isAlone, batch.inputName != nil { batch.isolate() }
+        if isAlone, batch.inputName != nil { batch.isolation = .unrecorded }
         if batch.isWithoutInput, batch.events.isEmpty {
             guard let positionsAheadSince, now.instant - positionsAheadSince >= Partition.positionDelay else {
                 return nil
@@ -209,7 +210,7 @@ extension Partition {
     /// Returns a snapshot for the next batch. Release it before publishing the batch, or publishing copies the state.
     package mutating func basis(for batch: Batch, at moment: Now) -> Basis {
         let now = state.time(at: moment)
-        let keepsSuspects = isSuspicious || batch.isIsolated || backlogs.hasSuspects
+        let keepsSuspects = isSuspicious || batch.isolation != .none || backlogs.hasSuspects
         return Basis(
             state: state, now: now, processedOffsets: processedOffsets, backlogOffsets: backlogs.offsets(after: batch),
             suspects: keepsSuspects ? state.progress?.suspects ?? [] : [],

@@ -69,6 +69,7 @@ extension Partition {
             next = now.instant + Partition.wait(for: due, from: state.time(at: now))
         }
         if let pausedUntil { return .earliest(next, pausedUntil) }
+        next = .earliest(next, backlogs.nextRetry)
         if let recordsBlockedUntil { return .earliest(next, recordsBlockedUntil) }
         return .earliest(next, positionsAheadSince.map { $0 + Partition.positionDelay })
     }

@@ -14,7 +14,7 @@ struct BatchExecutor: Sendable {
         /// The turns of some tenants are slow, and continue in the background.
         case split(TenantTurns.Results)
         /// These tenants have written too much for one transaction, which all other tenants would have to wait for.
-        case oversized([Tenant])
+        case oversized(Set<Tenant>)
         /// No turn has run, because decoding the record at this index needs the registry, which is unreachable.
         case undecoded(Int)
         /// No turn has run, because these grains must first be loaded from the local store.
@@ -79,13 +79,13 @@ struct BatchExecutor: Sendable {
         }
     }
 
-    private static func oversizedTenants(of jobs: [GrainJob], in batch: Batch, _ limits: GrainLimits) -> [Tenant] {
+    private static func oversizedTenants(of jobs: [GrainJob], in batch: Batch, _ limits: GrainLimits) -> Set<Tenant> {
         var sizes: [Tenant: Int] = [:]
         for index in jobs.indices {
             let tenant = Tenant(owning: jobs[index].grain.key)
             if tenant != .none { sizes[tenant, default: 0] += jobs[index].outputSize }
         }
         let oversized = sizes.filter { _, size in size > limits.maximumTenantOutputBytes }
-        return oversized.keys.filter(batch.canDivideInputs(of:))
+        return oversized.isEmpty ? [] : batch.divisibleTenants.intersection(oversized.keys)
     }
 }

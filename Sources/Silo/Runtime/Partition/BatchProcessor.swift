@@ -96,17 +96,18 @@ final class BatchProcessor: PartitionComponent {
         case .notResident(let grains):
             // Finished jobs must not run again only because their grains were evicted in the meantime.
             let canPostpone = partition.canSplit(batch) && batch.finishedJobs == nil
+            let divisible = canPostpone ? batch.divisibleTenants : []
             let skipped: Set<GrainID>
             do {
-                skipped = try await storage.load(grains) { canPostpone && batch.canDivideInputs(of: $0) }
+                skipped = try await storage.load(grains) { divisible.contains($0) }
             } catch {
                 return error
             }
             if skipped.isEmpty { return await runNow(batch, producer) }
-            postpone(Array(Set(skipped.map { Tenant(owning: $0.key) })), in: batch)
+            postpone(Set(skipped.map { Tenant(owning: $0.key) }), in: batch, because: .tooLarge)
             return nil
         case .oversized(let tenants):
-            postpone(tenants, in: batch)
+            postpone(tenants, in: batch, because: .tooLarge)
             return nil
         case .done(.success(let output)): return await commit(output, batch: batch, producer: producer, epoch: epoch)
         // Every record type is registered before a partition is served, so only a bug in Orchestra leads here.
@@ -150,7 +151,7 @@ final class BatchProcessor: PartitionComponent {
         try await producer.commit(TransactionBatch(records: [record]))
         partition.state.restore(.progress(progress))
         storage.didCommit([ChangelogChange(.progress(progress), value: record.value)])
-        batch.isSuspect = false
+        batch.isolation = .recorded
     }
 
     /// Commits and publishes a batch's output. `epoch` is the lease's epoch at the time when the turns started.
@@ -232,10 +233,10 @@ final class BatchProcessor: PartitionComponent {
 
     // MARK: Delays and failures
 
-    /// Leaves the inputs of tenants to smaller batches in their backlogs.
-    private func postpone(_ tenants: [Tenant], in batch: Batch) {
+    /// Leaves the inputs of tenants to later batches of their backlogs.
+    private func postpone(_ tenants: Set<Tenant>, in batch: Batch, because reason: TenantBacklog.Postponement) {
         context.metrics.splitBatches.increment()
-        partition.postpone(inputsOf: tenants.sorted { $0.name < $1.name }, in: batch).send()
+        partition.postpone(inputsOf: tenants.sorted { $0.name < $1.name }, in: batch, because: reason).send()
     }
 
     /// Postpones a batch because data that one of its turns needs cannot be read yet.
@@ -248,7 +249,12 @@ final class BatchProcessor: PartitionComponent {
         }
         let isBlockedByAnotherGrain = blocked.allSatisfy(\.isBlockedByAnotherGrain)
         let instant = context.clocks.monotonic()
-        partition.wait(batch, isBlockedByAnotherGrain: isBlockedByAnotherGrain, at: instant)
+        let tenants = Set(blocked.map { Tenant(owning: $0.grain.key) })
+        if isBlockedByAnotherGrain, partition.canWaitInBacklogs(tenants, of: batch) {
+            postpone(tenants, in: batch, because: .obstructed(until: instant + Partition.unavailableBackoff))
+        } else {
+            partition.wait(batch, isBlockedByAnotherGrain: isBlockedByAnotherGrain, at: instant)
+        }
         requestTick()
     }
 

@@ -35,6 +35,13 @@ final class PartitionHost {
         partition = Partition(number, knownTypes: Set(context.catalog.kinds.keys), limits: context.origin.limits)
     }
 
+    /// Stops the partition because its input topics cannot be read, unless it is stopping anyway.
+    func failInputs(with error: KafkaError) {
+        guard !Task.isCancelled else { return }
+        partition.inputError = error
+        work.notify()
+    }
+
     /// Returns the bytes that a tenant has stored or reserved in this partition.
     func usage(of tenant: Tenant) -> Int {
         partition.state.usage(of: tenant) + reserved[tenant] + reservedInBacklogs[tenant, default: 0]

@@ -265,11 +265,8 @@ actor PartitionRuntime: SiloActor {
             do {
                 let events = try await pages.next()
                 partition.enqueue(events)
-            } catch let error {
-                guard !Task.isCancelled else { return }
-                partition.inputError = error
-                host.work.notify()
-                return
+            } catch {
+                return host.failInputs(with: error)
             }
             host.work.notify()
         }

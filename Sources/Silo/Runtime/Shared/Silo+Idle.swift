@@ -49,6 +49,7 @@ extension Partition {
     fileprivate mutating func endDelays(at now: ContinuousClock.Instant) {
         if pausedUntil != nil { pausedUntil = now }
         if obstructedUntil != nil { obstructedUntil = now }
+        backlogs.updateAll { if $0.obstructedUntil != nil { $0.obstructedUntil = now } }
         if recordsBlockedUntil != nil { recordsBlockedUntil = now }
         waiters.requestScan()
     }

@@ -150,9 +150,14 @@ import Testing
                 splitCount += 1
                 return partition.split(batch, leavingBehind: slow, finishedJobs: rest, at: now.instant)
             }
-            let large = tenants.filter { batch.canDivideInputs(of: $0) && happens(oneIn: 4) }
+            let large = tenants.filter { batch.divisibleTenants.contains($0) && happens(oneIn: 4) }
             if isDisturbed, basis.splitTimeout != nil, !large.isEmpty {
-                return partition.postpone(inputsOf: large, in: batch).send()
+                return partition.postpone(inputsOf: large, in: batch, because: .tooLarge).send()
+            }
+            let blocked = tenants.filter { _ in happens(oneIn: 16) }
+            if isDisturbed, !blocked.isEmpty, partition.canWaitInBacklogs(Set(blocked), of: batch) {
+                let until = now.instant + Partition.unavailableBackoff
+                return partition.postpone(inputsOf: blocked, in: batch, because: .obstructed(until: until)).send()
             }
             var output = basis.output(of: batch)
             let consumed = batch.recordCount + (batch.commitsPositions ? 1 : 0)

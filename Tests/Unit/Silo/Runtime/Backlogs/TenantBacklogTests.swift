@@ -90,6 +90,29 @@ import Testing
         }
     }
 
+    /// A tenant can cause this error by filling its share of a partition's waiting queries.
+    @Test func aTurnThatCannotReachAGrainDelaysOnlyItsTenant() async throws {
+        let calls = TestCalls()
+        let bench = try PartitionBench(grains: [Counter.self, Reader.self], calls: calls)
+        let isOverloaded = Locked(true)
+        calls.before { _ throws(OrchestraError) in
+            if isOverloaded.value { throw OrchestraError(.overloaded, "too many queries") }
+        }
+        try bench.order("read ~busy~counter", key: "~busy~reader")
+        try bench.order("add 1", key: "~busy~later")
+        try bench.order("add 2", key: "~acme~counter")
+        try await bench.serve { bench in
+            try await eventually("the other tenant has run") { try await bench.total("~acme~counter") == 2 }
+            #expect(try await bench.grain("~busy~called").send(Add(amount: 1)) == 1)
+            #expect(bench.committed(try GrainID(type: Counter.type, key: "~busy~later")) == nil)
+            isOverloaded.value = false
+            bench.clock.advance(.seconds(1))
+            try await waitForBacklogsToClose(on: bench)
+            #expect(try await bench.total("~busy~later") == 1)
+        }
+        #expect(try bench.deadLetters.isEmpty)
+    }
+
     // MARK: Large batches
 
     private static let largeKeys = (0..<20).map { "~large~\($0)" }

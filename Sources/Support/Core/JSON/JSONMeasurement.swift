@@ -1,0 +1,28 @@
+/// The size of a JSON text and its number of values, which are estimated without parsing it.
+package struct JSONMeasurement: Sendable {
+    /// A lower bound for the size in bytes. It ignores white space outside strings, and counts each escape sequence as
+    /// one byte.
+    package private(set) var size = 0
+    /// The number of commas and opening brackets outside strings.
+    package private(set) var valueCount = 0
+
+    /// Measures a text, which need not be valid JSON.
+    package init(of text: UnsafeRawBufferPointer) {
+        let end = text.count
+        var index = 0
+        var isInString = false
+        // An iterator would take seconds for a large value in a debug build.
+        while index < end {
+            let byte = text[index]
+            if isInString, byte == UInt8(ascii: "\\") {
+                index += index + 1 < end && text[index + 1] == UInt8(ascii: "u") ? 5 : 1
+            } else if byte == UInt8(ascii: "\"") {
+                isInString.toggle()
+            } else if !isInString, byte == UInt8(ascii: ",") || byte == UInt8(ascii: "[") || byte == UInt8(ascii: "{") {
+                valueCount += 1
+            }
+            if isInString || byte > UInt8(ascii: " ") { size += 1 }
+            index += 1
+        }
+    }
+}
