@@ -167,6 +167,18 @@ struct ChannelState: Grain, Codable {
     /// The id of the bot's last message in that answer.
     private(set) var lastAnswerPart: String?
 
+    /// Returns an id for a channel's next conversation. It is random, so that no other user can take it first.
+    static func newConversationID(in channel: String) -> String {
+        "discord-\(channel)-\(digest("\(UInt64.random(in: 0 ... .max))"))"
+    }
+
+    /// Returns the channel for which ``newConversationID(in:)`` has made an id, or `nil` for any other id.
+    static func channel(ofConversation id: String) -> String? {
+        let parts = id.split(separator: "-")
+        guard parts.count == 3, parts[0] == "discord", UInt64(parts[1]) != nil else { return nil }
+        return String(parts[1])
+    }
+
     /// Sets the conversation, unless the channel already has one for the same owner.
     struct Bind: GrainCommand {
         typealias Reply = Binding

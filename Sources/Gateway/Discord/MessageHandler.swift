@@ -66,10 +66,8 @@ struct MessageHandler: Sendable {
     private func bind(
         _ channel: String, for user: GatewayUser, isDirect: Bool, replacesCurrent: Bool = false
     ) async throws -> ChannelState.Binding {
-        // The id is random, so that no other user can create the conversation first and then read it.
         let binding = ChannelState.Binding(
-            for: user, isDirect: isDirect,
-            conversation: "discord-\(channel)-\(digest("\(UInt64.random(in: 0 ... .max))"))",
+            for: user, isDirect: isDirect, conversation: ChannelState.newConversationID(in: channel),
             agent: bot.settings.agent)
         return try await bot.send(
             ChannelState.Bind(binding: binding, replacesCurrent: replacesCurrent), to: ChannelState.self, channel)

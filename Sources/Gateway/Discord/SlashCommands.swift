@@ -68,10 +68,20 @@ enum SlashCommands {
         }
         // A listed id has the tenant's prefix, which the user may have left out.
         let prefix = user.caller.tenant.map { "~\($0)~" } ?? ""
-        let found = try await user.session.conversations().first {
+        let matches = try await user.session.conversations().filter {
             id == nil || $0.id == id || $0.id == prefix + (id ?? "")
         }
+        // The members of a thread could ask the agent for the direct messages.
+        let found = matches.first { conversation in
+            let origin = ChannelState.channel(ofConversation: String(conversation.id.trimmingPrefix(prefix)))
+            return origin == nil || origin == interaction.channel
+        }
         guard let found else {
+            guard id == nil || matches.isEmpty else {
+                throw OrchestraError(
+                    .forbidden, "That conversation belongs to another Discord channel, whose members can read it.",
+                    nextStep: "Continue it in that channel.")
+            }
             throw OrchestraError(
                 .notFound, "You have no such conversation.", nextStep: "If you started it elsewhere, use /link first.")
         }

@@ -305,6 +305,15 @@ class TestChat(DeskCase):
         self.discord.say(thread, user, "back")
         self.wait_for_answers(thread, echo("hello"), echo("back", 5))
 
+    def test_a_thread_cannot_be_continued_in_a_direct_message(self):
+        user, key = self.new_user(), self.new_key()
+        channel = self.discord.add_direct_channel(user)
+        self.link(user, key)
+        self.wait_for_answers(self.mention(user, "hello"), echo("hello"))
+        (conversation,) = eventually("it is listed", lambda: self.get(key, "/v1/conversations")["conversations"])
+        self.assert_refused(self.command(user, "continue", channel))
+        self.assert_refused(self.command(user, "continue", channel, conversation=conversation["id"]))
+
     def test_a_linked_user_continues_an_http_conversation_in_a_direct_message(self):
         user, key = self.new_user(), self.new_key()
         channel = self.discord.add_direct_channel(user)

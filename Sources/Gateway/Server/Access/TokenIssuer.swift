@@ -76,8 +76,13 @@ package final class TokenIssuer: Sendable {
         guard let end = instant("exp")?.advanced(by: TokenIssuer.leeway), end > now else {
             throw Access.unauthorized("The token has expired.")
         }
-        if let begin = instant("nbf"), begin > now.advanced(by: TokenIssuer.leeway) {
-            throw Access.unauthorized("The token is not valid yet.")
+        if claims["nbf"] ?? .null != .null {
+            guard let begin = instant("nbf") else {
+                throw Access.unauthorized("The token's nbf claim is not a number.")
+            }
+            guard begin <= now.advanced(by: TokenIssuer.leeway) else {
+                throw Access.unauthorized("The token is not valid yet.")
+            }
         }
         guard let subject = claims["sub"]?.stringValue, !subject.isEmpty else {
             throw Access.unauthorized("The token has no subject.")

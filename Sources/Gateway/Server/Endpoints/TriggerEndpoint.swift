@@ -39,9 +39,9 @@ struct TriggerEndpoint: Sendable {
         let parent = request.headers[.traceParent].flatMap(TraceParent.init)
         let span = parent?.child(using: &random) ?? traces.begin(using: &random)
         let id =
-            trigger.id ?? key.map { WorkflowIdentity.id(forKey: $0, of: context.caller) }
+            trigger.id ?? key.map { WorkflowIdentity.workflowID(forKey: $0, of: context.caller) }
             ?? ids.next(now: now, using: &random)
-        let workflowID = try ChosenWorkflowID(context.principal.key(id, isChange: true)).key
+        let workflowID = try ChosenWorkflowID(context.principal.key(id, isChange: true), of: context.caller).key
         context.audit?.note(workflow: workflowID, ["name": trigger.workflow])
         var event = WorkflowStartEvent(
             workflowId: workflowID,

@@ -1,15 +1,21 @@
 import Crypto
 import HTTPTypes
 import OrchestraCore
+import OrchestraWorkflows
 
 /// Functions that generate workflow ids and validate idempotency keys.
 enum WorkflowIdentity {
     /// A prefix that is hashed into every derived id. Changing it would invalidate all idempotency keys.
     private static let namespace = "orchestra/workflow-id/1"
 
-    /// Returns the workflow id for an idempotency key. The id is the same on every gateway and never changes.
-    ///
-    /// Each authenticated user has separate keys, so one user cannot occupy or replay another user's key.
+    /// Returns the workflow id for an idempotency key. The id is the same on every gateway, and no other user can start
+    /// a workflow with it.
+    static func workflowID(forKey key: String, of caller: Caller) -> String {
+        let digest = id(forKey: key, of: caller)
+        return caller.ownerID.map { PersonalWorkflowID.id(digest: digest, ownerID: $0) } ?? digest
+    }
+
+    /// Returns the request id for an idempotency key. Each authenticated user has separate keys.
     ///
     /// - Returns: The SHA-256 of the namespace, the key and the owner id, separated by NUL, as 64 hexadecimal digits.
     static func id(forKey key: String, of caller: Caller = .anonymous) -> String {

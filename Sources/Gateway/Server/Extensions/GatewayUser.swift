@@ -89,7 +89,7 @@ public struct GatewayUser: Sendable {
     ///   `conflict` if the key was used for a different start.
     @discardableResult
     public func startWorkflow(_ name: String, input: JSONValue, idempotencyKey: String? = nil) async throws -> String {
-        let id = WorkflowIdentity.id(forKey: idempotencyKey ?? Hexadecimal.random(byteCount: 16), of: caller)
+        let id = WorkflowIdentity.workflowID(forKey: idempotencyKey ?? Hexadecimal.random(byteCount: 16), of: caller)
         return try await change("trigger", id: id, scopes: [.runWorkflows]) { key in
             let input = Payload(input)
             let admission = services.admission

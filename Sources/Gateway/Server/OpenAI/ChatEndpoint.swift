@@ -56,7 +56,8 @@ struct ChatEndpoint: Sendable {
     ) async throws -> CompletionReply<Format> {
         let calls = context.calls
         let key = try request.idempotencyKey()
-        let name = key.map { WorkflowIdentity.id(forKey: $0, of: context.caller) } ?? UUID().uuidString.lowercased()
+        let name =
+            key.map { WorkflowIdentity.workflowID(forKey: $0, of: context.caller) } ?? UUID().uuidString.lowercased()
         let id = try context.principal.key(name, isChange: true)
         var completion = try Format.request(from: body)
         context.audit?.note(workflow: id, ["agent": completion.model])

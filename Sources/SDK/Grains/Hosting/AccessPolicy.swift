@@ -135,7 +135,7 @@ package struct AccessRequest {
     package let element: (_ list: String, _ index: Int) -> Bytes?
 
     package init(
-        caller: Caller, grain: GrainID, dependency: (any AnyObject & Sendable)? = nil,
+        caller: Caller, grain: GrainID, dependency: (any AnyObject & Sendable)?,
         element: @escaping (_ list: String, _ index: Int) -> Bytes? = { _, _ in nil }
     ) {
         self.caller = caller

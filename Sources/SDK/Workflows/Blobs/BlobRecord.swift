@@ -191,7 +191,8 @@ package struct BlobRecord: ErasableGrain, Codable {
     }
 }
 
-/// Adds up the sizes of one tenant's blobs, so that the tenant's quota holds across the cluster.
+/// Adds up the sizes of one tenant's blobs, so that the tenant's quota holds across the cluster. It also has the secret
+/// that keeps the tenant's users from computing the ids of each other's uploads.
 ///
 /// Writes that are in progress at the same time can together exceed the quota.
 struct BlobUsage: BuiltInGrain, Codable {
@@ -202,7 +203,17 @@ struct BlobUsage: BuiltInGrain, Codable {
     /// The size that a smaller blob counts as, so that the quota also limits the number of blobs.
     static let minimumSize = 16 << 10
 
+    /// The time for which a tenant without blobs keeps its secret, so that the retry of an upload gets the same id.
+    private static let secretRetention = Duration.seconds(3_600)
+    private static let expiryReminder = "expire"
+
     private var bytes = 0
+    private var secret: String?
+
+    /// Returns the tenant's secret, and creates it if necessary.
+    struct GetSecret: GrainCommand {
+        typealias Reply = String
+    }
 
     struct Add: GrainCommand {
         typealias Reply = NoReply
@@ -218,8 +229,17 @@ struct BlobUsage: BuiltInGrain, Codable {
     static let handlers = Handlers<Self> {
         Command(Add.self) { usage, add, turn in
             usage.bytes += add.bytes
-            if usage.bytes == 0 { turn.deleteState() }
+            try usage.expireIfUnused(&turn)
             return NoReply()
+        }
+        Command(GetSecret.self) { usage, _, turn in
+            let secret = usage.secret ?? Hexadecimal.random(byteCount: 32)
+            usage.secret = secret
+            try usage.expireIfUnused(&turn)
+            return secret
+        }
+        Reminder(expiryReminder) { usage, turn in
+            if usage.bytes == 0 { turn.deleteState() }
         }
         Command(CheckQuota.self) { usage, check, turn in
             let limit = turn.workflows.blobs.quota(Tenant(owning: turn.key).name)
@@ -230,6 +250,12 @@ struct BlobUsage: BuiltInGrain, Codable {
                     + "It already uses \(usage.bytes) bytes.",
                 nextStep: "Wait until unused blobs have expired, or ask an operator to raise quota.tenant.blob.bytes.")
         }
+    }
+
+    private func expireIfUnused(_ turn: inout Turn) throws {
+        // The sizes of blobs without a tenant are not added up, so their secret is kept.
+        guard bytes == 0, Tenant(owning: turn.key) != .none else { return }
+        try turn.schedule(BlobUsage.expiryReminder, at: turn.now + BlobUsage.secretRetention)
     }
 
     fileprivate static func add(_ bytes: Int, _ turn: inout Turn) throws {

@@ -9,7 +9,7 @@ package enum BlobID {
 
     /// Returns the id for some contents.
     ///
-    /// - Parameter salt: Text that makes the id differ between users, so that one cannot guess another's ids.
+    /// - Parameter salt: Text that makes the id differ for the same contents. For an upload, it includes a secret.
     static func of(_ contents: [UInt8], salt: String) -> String {
         var hash = SHA256()
         hash.update(data: Array("\(salt.utf8.count):\(salt)".utf8))

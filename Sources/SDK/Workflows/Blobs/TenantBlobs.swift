@@ -16,8 +16,8 @@ package struct TenantBlobs: Sendable {
 
     /// Stores some contents. They are kept for the grace period, and then for as long as a workflow refers to them.
     ///
-    /// - Parameter owner: The owner id of the user who uploads it. Other users get another id for the same contents,
-    ///   and the deletion of this user removes the blob.
+    /// - Parameter owner: The owner id of the user who uploads it. Other users get another id for the same contents
+    ///   and cannot compute this one. The deletion of this user removes the blob.
     /// - Returns: The blob's id.
     /// - Throws: ``OrchestraError`` with `tooLarge`, `quotaExceeded` or `unavailable`.
     package func write(
@@ -30,8 +30,9 @@ package struct TenantBlobs: Sendable {
         }
         let info = BlobInfo(
             size: contents.count, mediaType: mediaType.truncated(toBytes: 200), name: name?.truncated(toBytes: 500))
-        let id = BlobID.of(contents, salt: "\(owner ?? "")\n\(info.mediaType)\n\(info.name ?? "")")
         let store = try store()
+        let salt = if let owner { "\(try await secret()) \(owner)" } else { "" }
+        let id = BlobID.of(contents, salt: "\(salt)\n\(info.mediaType)\n\(info.name ?? "")")
         let known = try await describe(id)
         var stored = known.contents
         if stored == nil, tenant != .none {
@@ -111,6 +112,14 @@ package struct TenantBlobs: Sendable {
     package func resolve(_ text: String) async throws(OrchestraError) -> String {
         guard let reference = BlobReference(text) else { return text }
         return String(decoding: try await read(reference.id), as: UTF8.self)
+    }
+
+    private func secret() async throws(OrchestraError) -> String {
+        try await call { () throws(OrchestraError) in
+            // Users may not read the secret. It goes only into a digest.
+            try await cluster.asApplication.grain(BlobUsage.self, key: tenant.key(BlobUsage.key))
+                .send(BlobUsage.GetSecret(), timeout: TenantBlobs.callTimeout)
+        }
     }
 
     private func describe(_ id: String) async throws(OrchestraError) -> BlobRecord.Describe.Reply {

@@ -64,7 +64,9 @@ extension WorkflowGrain: BuiltInGrain {
     ///   `forbidden`.
     private func authorize(_ request: AccessRequest, to right: WorkflowRight) throws(OrchestraError) {
         let caller = request.caller
-        let isOwner = caller.has(.run) && caller.ownerID == workflow.access.ownerID
+        // Administrative work has the data of other users, which its owner must not keep after losing the scope.
+        let isAdministrative = request.workflows.latest(workflow.name)?.isAdministrative == true
+        let isOwner = caller.has(.run) && caller.ownerID == workflow.access.ownerID && !isAdministrative
         guard !workflow.isVacant, !workflow.isInternal, isOwner || caller.has(anyOf: .tenantReaders) else {
             throw WorkflowInstance.notFound(request.key)
         }
@@ -98,12 +100,14 @@ extension WorkflowGrain: BuiltInGrain {
         let function = try catalog.requireLatest(start.workflow)
         let kind: StartKind = start.origin != nil ? .fork : function.isAdministrative ? .administrative : .ordinary
         try request.require(anyOf: kind == .ordinary ? [.run] : [.manage])
+        // The error must not reveal whether the other user has used an idempotency key.
+        if !request.caller.has(.manage) { try PersonalWorkflowID.check(request.key, isAvailableTo: request.caller) }
         let hasSignal = start.signal != nil
         if hasSignal, !workflow.isVacant { try authorizeSignal(request) }
         // A repeated start, or a signal to a running workflow, creates nothing.
         let createsRun = workflow.isVacant || (hasSignal && !workflow.isRunning)
         guard createsRun else { return }
-        _ = try ChosenWorkflowID(request.key)
+        _ = try ChosenWorkflowID(request.key, of: request.caller)
         if kind != .administrative { try function.checkPublic() }
         // A turn cannot read a blob. The client that has stored the input names its target, or has checked it.
         if let target = start.target {

@@ -2,11 +2,12 @@ package import OrchestraCore
 
 /// The id that a user has chosen for a new workflow.
 ///
-/// It cannot be the id of another workflow's child, and it leaves room for the ids of its own children. The rules
-/// depend only on the text, so they also hold while the silos are unreachable.
+/// It cannot be the id of another workflow's child or of another user's idempotency key, and it leaves room for the ids
+/// of its own children. The rules depend only on the text and the user, so they also hold while the silos are
+/// unreachable.
 ///
-/// It is also in Unicode's composed form. Swift treats all spellings of a text as equal, but they are different keys, so
-/// a table that is keyed by strings would otherwise mix up the workflows of two users.
+/// It is also in Unicode's composed form. Swift treats all spellings of a text as equal, but they are different keys,
+/// so a table that is keyed by strings would otherwise mix up the workflows of two users.
 package struct ChosenWorkflowID: Sendable {
     /// The maximum length in bytes, including the tenant's prefix.
     package static let maximumLength = GrainID.maximumKeyLength - 12
@@ -16,10 +17,13 @@ package struct ChosenWorkflowID: Sendable {
 
     /// Checks an id.
     ///
-    /// - Parameter key: The id with its tenant's prefix.
+    /// - Parameters:
+    ///   - key: The id with its tenant's prefix.
+    ///   - user: The user who starts the workflow.
     /// - Throws: ``OrchestraError`` with `invalidArgument` if the id is empty, too long, not composed or contains NUL,
-    ///   and with `conflict` if it is reserved for a child workflow.
-    package init(_ key: String) throws(OrchestraError) {
+    ///   and with `conflict` if it is reserved for a child workflow or for another user.
+    package init(_ key: String, of user: Caller) throws(OrchestraError) {
+        try PersonalWorkflowID.check(key, isAvailableTo: user)
         try ChosenWorkflowID.checkLength(of: key)
         let name = Tenant(owning: key).localName(of: key)
         guard name.isComposed else {

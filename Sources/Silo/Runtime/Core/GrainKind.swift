@@ -222,7 +222,7 @@ extension TypedKind: InMemoryKind where G.TurnContext == InMemoryTurn {
         throws
     {
         try authorize(handler, payload, from: turn.caller, on: grain) {
-            AccessRequest(caller: turn.caller, grain: turn.grain)
+            AccessRequest(caller: turn.caller, grain: turn.grain, dependency: environment.options.dependency)
         }
     }
 }
@@ -253,7 +253,7 @@ extension TypedKind: DurableKind where G.TurnContext == Turn {
 
     package func authorizeRead(ofList list: String, from grain: any Grain, context: QueryContext) throws {
         try gate.authorize(.list(list), payload: [], from: context.caller, on: grain) {
-            AccessRequest(caller: context.caller, grain: context.grain)
+            AccessRequest(caller: context.caller, grain: context.grain, dependency: environment.options.dependency)
         }
     }
 

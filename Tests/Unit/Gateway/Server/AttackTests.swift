@@ -163,6 +163,7 @@ import Testing
         Attack(
             "a token that is not valid yet",
             headers: token(["nbf": .integer(Int(now.millisecondsSinceEpoch / 1_000) + 86_400)]), status: 401),
+        Attack("a start time that is not a number", headers: token(["nbf": "tomorrow"]), status: 401),
         Attack("a token without a subject", headers: token(["sub": .null]), status: 401),
         Attack("a critical extension", headers: token(header: ["crit": ["b64"], "b64": false]), status: 401),
         Attack("a token with an invalid tenant name", headers: token(["tenant": "a~b"]), status: 401),

@@ -105,7 +105,7 @@ import Testing
             try await eventually("the other tenant has run") { try await bench.total("~acme~counter") == 2 }
             #expect(try await bench.grain("~busy~called").send(Add(amount: 1)) == 1)
             #expect(bench.committed(try GrainID(type: Counter.type, key: "~busy~later")) == nil)
-            isOverloaded.value = false
+            isOverloaded.use { $0 = false }
             bench.clock.advance(.seconds(1))
             try await waitForBacklogsToClose(on: bench)
             #expect(try await bench.total("~busy~later") == 1)

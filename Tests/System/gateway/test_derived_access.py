@@ -1,0 +1,54 @@
+"""Tests that a user gains nothing from ids that can be computed, or from a scope that the user once had."""
+
+import hashlib
+
+import pytest
+from channels import READ, ChannelCase, quote
+from running import request
+
+MANAGE = f"{READ},workflows:manage"
+START = {"workflow": "Tagged", "input": {"attributes": {}}}
+
+
+@pytest.mark.cluster(agent_files={"scribe": "instructions: You write."})
+class TestDerivedAccess(ChannelCase):
+    def test_a_user_cannot_take_or_probe_another_users_idempotency_key(self):
+        ada, eve, boss = self.user("ada"), self.user("eve"), self.user("boss", MANAGE)
+        headers = {"Idempotency-Key": "order-17"}
+        id = ada.call("POST", "/v1/workflows", START, headers=headers)["workflowId"]
+        ada.finish(id)
+
+        def attempts():
+            responses = [
+                eve.send("POST", "/v1/workflows", START | {"id": id}),
+                eve.send("POST", f"/v1/workflows/{quote(id)}/signal-with-start", START | {"signal": "go", "value": 1}),
+                eve.send("POST", f"/v1/conversations/{quote(id)}", {"agent": "scribe", "text": "hello"}),
+            ]
+            return [(status, problem.get("detail")) for status, problem in responses]
+
+        while_used = attempts()
+        assert [status for status, _ in while_used] == [409, 409, 409]
+        boss.call("DELETE", f"/v1/workflows/{quote(id)}")
+        assert attempts() == while_used
+        assert ada.call("POST", "/v1/workflows", START, headers=headers)["workflowId"] == id
+
+    def test_a_user_cannot_compute_the_id_of_an_upload(self):
+        ada, contents = self.user("ada"), "The salary is 38 EUR."
+
+        def upload():
+            headers = {"Authorization": f"Bearer {ada.key}", "Content-Type": "text/plain"}
+            return request(self.cluster.gateway, "POST", "/v1/blobs", contents, headers)[1]["id"]
+
+        public_salt = f"token:{self.tenant}/ada\ntext/plain\n"
+        guess = "blob_" + hashlib.sha256(f"{len(public_salt)}:{public_salt}{contents}".encode()).hexdigest()
+        assert upload() == upload(), "A retry gets the same id."
+        assert self.user("eve").send("GET", f"/v1/blobs/{guess}")[0] == 404
+
+    def test_an_evaluation_needs_a_scope_even_for_its_owner(self):
+        ada, boss = self.user("ada"), self.user("boss", MANAGE)
+        ada.finish(ada.start("conversation", {"agent": "scribe", "input": "It is secret."}, id="diary"))
+        id = boss.call("POST", "/v1/evaluations", {"agent": "scribe", "conversations": ["diary"]})["workflowId"]
+        assert "It is secret." in str(boss.finish(id))
+        demoted = self.user("boss")
+        assert demoted.send("GET", f"/v1/workflows/{quote(id)}")[0] == 404
+        assert "It is secret." not in str(demoted.get("/v1/workflows"))
