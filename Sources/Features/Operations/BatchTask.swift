@@ -17,6 +17,9 @@ enum BatchTask: Codable, Sendable {
         var next: GrainSearch.Place?
     }
 
+    /// A worker sends the commands of two pages for each tenant at a time, which bounds the memory of their calls.
+    private static let pageQueues = TenantQueues(concurrency: 2)
+
     static let activity = Activity("orchestra.batch") { (task: BatchTask, context) -> Outcome in
         do {
             return try await task.perform(context)
@@ -34,7 +37,10 @@ enum BatchTask: Codable, Sendable {
             for sweep in sweeps { outcome.report.matched += try await sweep.count(cluster) }
         case .apply(let sweep, let cursor):
             let requestID = "batch-" + shortDigest(of: context.idempotencyKey)
-            let page = try await sweep.apply(after: cursor, requestID: requestID, cluster)
+            let page = try await BatchTask.pageQueues.run(for: tenant) {
+                try await sweep.apply(after: cursor, requestID: requestID, cluster)
+            }
+            guard let page else { throw CancellationError() }
             outcome.report = page.report
             outcome.next = page.next
         case .deleteOwnGrains(let name):

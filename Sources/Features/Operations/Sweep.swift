@@ -15,6 +15,8 @@ package enum Sweep: Codable, Sendable {
     case grains(type: String, user: String?)
 
     private static let pageSize = 500
+    /// The number of signals that a page sends at a time. Each has its own copy of the value.
+    private static let concurrentSignals = 32
 
     /// The grain types that the deletion of a user or a tenant visits. Add each new feature that has such a type.
     package static let erasableGrains: [any ErasableGrain.Type] = {
@@ -41,11 +43,11 @@ package enum Sweep: Codable, Sendable {
         after cursor: GrainSearch.Place?, requestID: String, _ cluster: OrchestraClient
     ) async throws -> (report: BatchOperation.Report, next: GrainSearch.Place?) {
         let page = try await matches(after: cursor, limit: Sweep.pageSize, cluster)
-        let report = try await withThrowingTaskGroup(of: BatchOperation.Report.self) { group in
-            for key in page.keys { group.addTask { try await apply(to: key, requestID: requestID, cluster) } }
-            return try await group.reduce(into: BatchOperation.Report()) { $0.add($1) }
+        let width = if case .workflows(_, .signal) = self { Sweep.concurrentSignals } else { Sweep.pageSize }
+        let reports = try await page.keys.concurrentMap(width: width) { key in
+            try await apply(to: key, requestID: requestID, cluster)
         }
-        return (report, page.next)
+        return (reports.reduce(into: BatchOperation.Report()) { $0.add($1) }, page.next)
     }
 
     private func apply(to key: String, requestID: String, _ cluster: OrchestraClient) async throws(OrchestraError)

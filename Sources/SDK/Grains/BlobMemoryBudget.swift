@@ -15,6 +15,10 @@ package final class BlobMemoryBudget: Sendable {
     package static let defaultLimit = 384 << 20
     /// The total size of the blobs that one request or one run of a workflow function can load, in bytes.
     package static let maximumLoadedSize = 512 << 20
+    /// The error for a reservation that other accounts have left no room for.
+    package static let exhaustedError = OrchestraError(
+        .overloaded, "This node has no memory left for the large values of this tenant.",
+        nextStep: "Retry in a few seconds. If this happens often, raise blobs.memory.bytes.")
 
     /// The blobs that one request, task or run has loaded.
     package final class Account: Sendable {
@@ -30,8 +34,10 @@ package final class BlobMemoryBudget: Sendable {
 
         deinit { close() }
 
+        /// The number of bytes that have been counted.
+        package var size: Int { loaded.load(ordering: .relaxed) }
         /// Whether no blob has been counted.
-        package var isEmpty: Bool { loaded.load(ordering: .relaxed) == 0 }
+        package var isEmpty: Bool { size == 0 }
 
         /// Whether the account leaves enough for others to keep its blobs while it is idle. Idle accounts can keep half
         /// of each share.
@@ -62,11 +68,7 @@ package final class BlobMemoryBudget: Sendable {
                 if try reserve(size, orAdd: release) { return }
                 let wasReleased = await withTimeout(deadline - .now) { await release.value(ifCancelled: false) }
                 budget.state.withLock { $0.waiters[ObjectIdentifier(release)] = nil }
-                guard wasReleased == true, ContinuousClock.now < deadline else {
-                    throw OrchestraError(
-                        .overloaded, "This node has no memory left for the large values of this tenant.",
-                        nextStep: "Retry in a few seconds. If this happens often, raise blobs.memory.bytes.")
-                }
+                guard wasReleased == true, ContinuousClock.now < deadline else { throw BlobMemoryBudget.exhaustedError }
             }
         }
 

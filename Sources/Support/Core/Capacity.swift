@@ -87,9 +87,18 @@ package struct Capacity: Sendable {
 }
 
 extension GrainID {
-    /// The holder of the calls to this grain and of its memory. This is its tenant, or `nil` if it has none.
+    /// The holder of this grain's memory and of the queries that wait for it. This is its tenant, or `nil` if it has
+    /// none.
     package var capacityHolder: Capacity.Holder? {
         let tenant = Tenant(owning: key)
         return tenant == .none ? nil : Capacity.Holder(tenant.name)
+    }
+}
+
+extension GrainCallRequest {
+    /// The holder of this call. This is the grain's tenant, or the caller's if the grain has none, because users reach
+    /// some grains that all tenants share.
+    package var capacityHolder: Capacity.Holder? {
+        grain.capacityHolder ?? caller.fields.homeTenant.map { Capacity.Holder($0) }
     }
 }

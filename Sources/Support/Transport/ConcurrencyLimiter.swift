@@ -36,10 +36,10 @@ package final class ConcurrencyLimiter: Sendable {
 
     /// Reserves capacity for a call, within the share of its grain's tenant.
     func acquire(for call: GrainCallRequest) -> Bool {
-        acquire(bytes: call.payload.count, for: call.grain.capacityHolder)
+        acquire(bytes: call.payload.count, for: call.capacityHolder)
     }
 
-    func release(for call: GrainCallRequest) { release(bytes: call.payload.count, for: call.grain.capacityHolder) }
+    func release(for call: GrainCallRequest) { release(bytes: call.payload.count, for: call.capacityHolder) }
 
     /// Waits until no work is in progress.
     ///

@@ -114,6 +114,14 @@ class TestBlobMemory(ChannelCase):
         # The gateway disconnects the client that does not read.
         eventually("the memory is free", lambda: mallory.send("GET", "/v1/workflows/large/fixture")[0] == 200, 120)
 
+    def test_a_large_response_counts_although_it_has_no_blob(self):
+        mallory = self.user("mallory")
+        for _ in range(2):
+            self.open_response(mallory, f"/v1/blobs/{self.upload(mallory, 9 << 20)}")
+        body = {"texts": ["a" * 30_000] * 8}
+        assert mallory.send("POST", "/v1/markdown", body)[0] == 503
+        assert self.user("ada", tenant="other").send("POST", "/v1/markdown", body)[0] == 200
+
     def test_an_unread_event_stream_does_not_keep_its_memory(self):
         mallory = self.user("mallory")
         blob = self.upload(mallory, 10 << 20)

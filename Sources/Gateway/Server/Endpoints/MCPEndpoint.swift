@@ -125,7 +125,7 @@ struct MCPEndpoint: Sendable {
         let known = MCPEndpoint.revisions + MCPEndpoint.earlierRevisions
         if let wanted = declared ?? header, !known.contains(wanted), method != "initialize" {
             var error = JSONRPCError(.revision, "The protocol revision \"\(wanted.prefix(50))\" is not supported.")
-            error.data = API.MCP.UnsupportedRevision(supported: known, requested: wanted)
+            error.data = API.MCP.UnsupportedRevision(supported: known, requested: wanted.truncated(toBytes: 200))
             throw error
         }
         guard let declared, MCPEndpoint.revisions.contains(declared) else { return false }

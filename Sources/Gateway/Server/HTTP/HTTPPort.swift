@@ -101,7 +101,7 @@ package final class HTTPPort: Service {
                 return tls.map { HTTPSChannel(base: channel, contexts: $0) } ?? channel
             },
             configuration: ApplicationConfiguration(
-                address: .hostname(host, port: requestedPort), backlog: 1024,
+                address: .hostname(host, port: requestedPort), backlog: 4_096,
                 availableConnectionsDelegate: .maximum(limits.maximumConnections, logger: logger)),
             onServerRunning: { [bound, requestedPort, onListening] channel in
                 let port = channel.localAddress?.port ?? requestedPort

@@ -5,12 +5,27 @@ import OrchestraCore
 import OrchestraGrains
 
 extension Response {
-    /// Keeps an account open until the client has read the body, which stays in memory for that long.
+    /// The size up to which a body does not count, in bytes. The connection's write buffer can hold as much.
+    private static let negligibleSize = 64 << 10
+
+    /// Counts a large body in an account, and keeps that account open until the client has read the body.
     ///
     /// - Parameters:
     ///   - channel: The client's connection. It is closed if the client stops reading.
     ///   - tenant: The tenant on whose threads a streamed body is produced.
-    mutating func keepUntilSent(_ account: BlobMemoryBudget.Account, on channel: any Channel, in tenant: Tenant) {
+    /// - Throws: ``OrchestraError`` with `overloaded` if the tenant's unread responses have used up its memory.
+    mutating func countUntilSent(
+        in account: BlobMemoryBudget.Account, on channel: any Channel, for tenant: Tenant
+    ) throws(OrchestraError) {
+        // The body of a stream has no length, and counts its values when it loads them.
+        if let length = body.contentLength {
+            let uncounted = length - account.size
+            // A wait would keep the body in memory without counting it.
+            if uncounted > Response.negligibleSize, try !account.reserveIfAvailable(uncounted) {
+                throw BlobMemoryBudget.exhaustedError
+            }
+            guard !account.isEmpty else { return }
+        }
         body = ResponseBody(contentLength: body.contentLength) { [body] writer in
             defer { withExtendedLifetime(account) {} }
             // Only this task uses the writer, although it moves to other threads.

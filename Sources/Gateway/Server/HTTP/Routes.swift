@@ -189,9 +189,8 @@ package struct Routes {
                 var response = try await context.caller.homeTenant.withOwnThreads {
                     try await handler(request, context)
                 }
-                // The body of a stream has no length, and can load its values later.
-                if let account = context.scope.blobAccount, !account.isEmpty || response.body.contentLength == nil {
-                    response.keepUntilSent(account, on: context.channel, in: context.caller.homeTenant)
+                if let account = context.scope.blobAccount {
+                    try response.countUntilSent(in: account, on: context.channel, for: context.caller.homeTenant)
                 }
                 context.audit?.write(status: "\(response.status.code)")
                 return response

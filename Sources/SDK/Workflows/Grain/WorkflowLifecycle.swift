@@ -152,9 +152,11 @@ extension WorkflowGrain {
         workflow.startedAt = max(event.startAt ?? turn.now, turn.now)
         workflow.tracer.traceParent = event.traceParent
         workflow.inputDigest = event.inputDigest
-        // A partition's time never goes back, so a later run under the same id gets another run id.
-        workflow.runID = String(turn.now.millisecondsSinceEpoch, radix: 36)
         let owner = try event.caller.map { try Caller(encoded: $0) } ?? turn.identity
+        // A partition's time never goes back, so a later run under the same id gets another run id. It can stand still
+        // after the clock was set back, so the owner is included too: two users must never have the same run id.
+        let ownerDigest = owner.ownerID.map { shortDigest(of: $0).prefix(12) } ?? ""
+        workflow.runID = String(turn.now.millisecondsSinceEpoch, radix: 36) + ownerDigest
         workflow.access = WorkflowAccess(
             owner: owner, requesters: command?.requesters ?? [], copiedUsers: command?.copiedUsers ?? [])
         if command?.origin != nil { try workflow.access.recordFork() }

@@ -42,7 +42,7 @@ package struct CallMailbox: Sendable {
     func contains(where isMatch: (PendingCall) -> Bool) -> Bool { calls.contains(where: isMatch) }
 
     private mutating func reserve(_ call: PendingCall) throws(OrchestraError) {
-        guard capacity.acquire(bytes: call.size, for: call.request.grain.capacityHolder) else {
+        guard capacity.acquire(bytes: call.size, for: call.request.capacityHolder) else {
             throw OrchestraError(
                 .overloaded,
                 "The partition of \(call.request.grain) already has \(calls.count) queued commands "
@@ -92,6 +92,6 @@ package struct CallMailbox: Sendable {
     }
 
     private mutating func release(_ call: PendingCall) {
-        capacity.release(bytes: call.size, for: call.request.grain.capacityHolder)
+        capacity.release(bytes: call.size, for: call.request.capacityHolder)
     }
 }

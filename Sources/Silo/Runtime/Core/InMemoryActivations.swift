@@ -100,7 +100,7 @@ package struct InMemoryActivations: Sendable {
     /// - Throws: ``OrchestraError`` with `overloaded` if there are too many grains or calls.
     package mutating func add(_ call: PendingCall, at now: ContinuousClock.Instant) throws(OrchestraError) -> Start? {
         let grain = call.request.grain
-        guard callCapacity.acquire(bytes: call.size, for: grain.capacityHolder) else {
+        guard callCapacity.acquire(bytes: call.size, for: call.request.capacityHolder) else {
             throw OrchestraError(
                 .overloaded,
                 "The in-memory grains in the partition of \(grain) already have \(callCount) pending commands "
@@ -236,7 +236,7 @@ package struct InMemoryActivations: Sendable {
     }
 
     private mutating func release(_ call: PendingCall) {
-        callCapacity.release(bytes: call.size, for: call.request.grain.capacityHolder)
+        callCapacity.release(bytes: call.size, for: call.request.capacityHolder)
     }
 
     private mutating func remove(_ grain: GrainID) {

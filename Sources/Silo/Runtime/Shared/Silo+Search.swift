@@ -26,24 +26,39 @@ extension Silo {
         var forwarded = try SiloMessage.search(own).request(timeLeft: min(request.timeLeft, Silo.searchTimeout))
         forwarded.caller = request.caller
         let query = forwarded
-        let answers = await withTaskGroup(of: FoundGrains?.self) { group in
-            // Run on the partitions' executor. Otherwise each queried grain would cost two thread switches.
-            group.addTask(executorPreference: executor.forTasks) {
-                await self.search(wanted, partitions, for: request.caller, timeout: query.timeLeft)
+        async let remoteAnswers = answers(to: query, from: others)
+        let localAnswer = await withTimeout(request.timeLeft) {
+            await self.searchQueues.run(for: request.caller.homeTenant) {
+                // Run on the partitions' executor. Otherwise each queried grain would cost two thread switches.
+                await withTaskExecutorPreference(self.executor.forTasks) {
+                    await self.search(wanted, partitions, for: request.caller, timeout: query.timeLeft)
+                }
             }
-            for silo in others {
+        }
+        guard case let localAnswer?? = localAnswer else {
+            throw OrchestraError(
+                .deadlineExceeded, "A list timed out, probably because its tenant has many lists in progress.",
+                nextStep: "Request fewer lists at a time.")
+        }
+        var found = FoundGrains()
+        for answer in await [localAnswer] + remoteAnswers { found.merge(answer, wanted) }
+        found.isComplete = found.partitions.count == Int(configuration.partitionCount)
+        return GrainCallReply(version: 0, payload: try MessageCoding.encode(found))
+    }
+
+    /// Returns the results of the silos that respond. The partitions of the others are missing from the merged result,
+    /// which marks it as incomplete.
+    private nonisolated func answers(to query: GrainCallRequest, from silos: [String]) async -> [FoundGrains] {
+        await withTaskGroup(of: FoundGrains?.self) { group in
+            for silo in silos {
                 group.addTask {
-                    // The partitions of a silo that fails are missing from the result, which marks it as incomplete.
+                    // A silo that fails is left out.
                     guard let reply = try? await self.network?.send(query, to: silo) else { return nil }
                     return try? MessageCoding.decode(FoundGrains.self, from: reply.payload)
                 }
             }
-            return await group.reduce(into: []) { $0.append($1) }
+            return await group.compactMap(\.self).reduce(into: []) { $0.append($1) }
         }
-        var found = FoundGrains()
-        for case let answer? in answers { found.merge(answer, wanted) }
-        found.isComplete = found.partitions.count == Int(configuration.partitionCount)
-        return GrainCallReply(version: 0, payload: try MessageCoding.encode(found))
     }
 
     private nonisolated func search(
@@ -64,6 +79,8 @@ extension Silo {
         let end = configuration.clocks.monotonic() + timeLeft
         var bytes = 0
         for place in places where found.cutAfter == nil {
+            // The caller has given up. Without partitions, the partial result cannot pass as a complete one.
+            if Task.isCancelled { return FoundGrains() }
             guard let type = try? GrainType(wanted.type), let grain = try? GrainID(type: type, key: place.key) else {
                 continue
             }

@@ -24,6 +24,8 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
     private let codec: any RecordCoding
     let catalog: GrainCatalog
     let partitioner: Partitioner
+    /// Lets the searches of a tenant take turns. Each can run a thousand queries on the silo's executor.
+    let searchQueues = TenantQueues(concurrency: 2)
     private let logger: Logger
     let network: (any SiloNetwork)?
     private let leaving: @Sendable (_ isLeaving: Bool) async -> Void

@@ -16,16 +16,7 @@ package final class TenantExecutor: TaskExecutor {
     /// The jobs of one tenant that wait for a thread, in arrival order.
     private struct Backlog {
         var threadCount = 0
-        private var newest: [Job] = []
-        /// The earlier jobs, in reverse order.
-        private var oldest: [Job] = []
-
-        mutating func append(_ job: @escaping Job) { newest.append(job) }
-
-        mutating func popFirst() -> Job? {
-            if oldest.isEmpty { oldest = exchange(&newest, with: []).reversed() }
-            return oldest.popLast()
-        }
+        var jobs = FIFOQueue<Job>()
     }
 
     private static let threadsPerTenant = max(2, ProcessInfo.processInfo.activeProcessorCount)
@@ -51,7 +42,7 @@ package final class TenantExecutor: TaskExecutor {
     package func execute(_ job: @escaping Job) {
         guard tenant != .none else { return DispatchQueue.global().async(execute: job) }
         let needsThread = TenantExecutor.backlogs.withLock { backlogs in
-            backlogs[tenant, default: Backlog()].append(job)
+            backlogs[tenant, default: Backlog()].jobs.append(job)
             guard backlogs[tenant]?.threadCount != TenantExecutor.threadsPerTenant else { return false }
             backlogs[tenant]?.threadCount += 1
             return true
@@ -65,7 +56,7 @@ package final class TenantExecutor: TaskExecutor {
 
     private func takeJobOrGiveUpThread() -> Job? {
         TenantExecutor.backlogs.withLock { backlogs in
-            if let job = backlogs[tenant]?.popFirst() { return job }
+            if let job = backlogs[tenant]?.jobs.popFirst() { return job }
             backlogs[tenant]?.threadCount -= 1
             if backlogs[tenant]?.threadCount == 0 { backlogs[tenant] = nil }
             return nil

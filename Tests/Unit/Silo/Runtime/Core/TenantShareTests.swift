@@ -52,6 +52,18 @@ import Testing
         #expect(try fill("~evil~a") == 6)
     }
 
+    @Test func aTenantsCallsToSharedGrainsCountTowardItsShare() throws {
+        var mailbox = CallMailbox(maximumCount: 8, maximumBytes: 41_500)
+        func fill(as tenant: String) throws -> Int {
+            var request = try call("shared").request
+            request.caller = Caller(tenant: tenant, user: "ada")
+            return try acceptedCount { _ in try mailbox.add(PendingCall(request, deadline: now)) }
+        }
+        #expect(try [fill(as: "evil"), fill(as: "acme")] == [6, 2])
+        #expect(mailbox.dequeue(maximum: 8).count == 8)
+        #expect(try fill(as: "evil") == 6)
+    }
+
     @Test func aTenantLeavesRoomForInMemoryGrains() throws {
         var limits = GrainLimits()
         limits.maximumInMemoryGrains = 8

@@ -1,30 +1,30 @@
-import DequeModule
-import OrchestraCore
 import Synchronization
 
 /// Runs a limited number of each tenant's operations at a time, and queues the others in arrival order.
 ///
 /// Executors serve their jobs in arrival order too. Without this limit, thousands of queries that one commit has woken
 /// would all be ahead of the next job of another tenant.
-final class TenantQueues: Sendable {
+package final class TenantQueues: Sendable {
     private struct Queue {
         var runningCount = 0
-        var waiting: Deque<OneShot<Bool>> = []
+        var waiting = FIFOQueue<OneShot<Bool>>()
     }
 
     private let concurrency: Int
     private let queues = Mutex<[Tenant: Queue]>([:])
 
     /// - Parameter concurrency: The number of operations of one tenant that run at a time.
-    init(concurrency: Int) {
+    package init(concurrency: Int) {
         self.concurrency = concurrency
     }
 
     /// Runs an operation when it is its turn. Returns `nil` if the task is cancelled before that.
-    func run<Value>(for tenant: Tenant, _ operation: () async -> Value) async -> Value? {
+    package func run<Value, Failure>(
+        for tenant: Tenant, _ operation: () async throws(Failure) -> Value
+    ) async throws(Failure) -> Value? {
         if let turn = join(tenant), await !turn.value(ifCancelled: false) { return nil }
         defer { leave(tenant) }
-        return await operation()
+        return try await operation()
     }
 
     /// Returns the turn to wait for, or `nil` if the operation can start at once.

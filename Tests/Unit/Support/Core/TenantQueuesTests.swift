@@ -2,8 +2,6 @@ import OrchestraCore
 import OrchestraTestSupport
 import Testing
 
-@testable import OrchestraSilo
-
 @Suite(.timeLimit(.minutes(5))) struct TenantQueuesTests {
     @Test func aTenantWaitsOnlyForItself() async throws {
         let queues = TenantQueues(concurrency: 1)

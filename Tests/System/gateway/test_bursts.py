@@ -1,0 +1,54 @@
+"""Tests that a tenant's burst of requests, each of which causes much work, does not stop other tenants."""
+
+import concurrent.futures
+import json
+import time
+
+import psutil
+import pytest
+from channels import READ, ChannelCase
+from running import eventually
+
+MANAGE = f"{READ},workflows:manage"
+
+
+@pytest.mark.cluster(shared=False, settings={"gateway.rate": 100_000})
+class TestBursts(ChannelCase):
+    def create_administrator(self, workflow_count):
+        """Returns the administrator of a tenant that has finished workflows."""
+        mallory = self.user("mallory", MANAGE)
+        with concurrent.futures.ThreadPoolExecutor(8) as pool:
+            ids = list(pool.map(lambda _: mallory.start("Tagged", {"attributes": {}}), range(workflow_count)))
+        mallory.finish(ids[-1])
+        return mallory
+
+    def begin_request(self, user, line, body=""):
+        """Sends a request, and returns its connection without waiting for the response."""
+        connection = self.connect_tcp()
+        headers = f"Host: localhost\r\nAuthorization: Bearer {user.key}\r\nContent-Type: application/json"
+        connection.sendall(f"{line} HTTP/1.1\r\n{headers}\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
+        return connection
+
+    def test_a_burst_of_lists_delays_only_its_own_tenant(self):
+        mallory, ada = self.create_administrator(1_000), self.user("ada", tenant="other")
+        for _ in range(500):
+            self.begin_request(mallory, "GET /v1/workflows?limit=1000")
+        start = time.monotonic()
+        for _ in range(5):
+            assert "event: answer" in ada.call("POST", "/v1/conversations/chat", {"agent": "clerk", "text": "Hi."})
+            assert ada.get("/v1/workflows")["workflows"]
+        assert time.monotonic() - start < 20
+
+    def test_a_burst_of_batches_takes_little_memory(self):
+        mallory = self.create_administrator(500)
+        worker = psutil.Process(self.cluster.pids()["agent-1"])
+        before = worker.memory_info().rss
+        batch = {"action": "signal", "signal": "go", "value": "a" * 65_000, "filter": {"workflow": "Tagged"}}
+        for _ in range(40):
+            self.begin_request(mallory, "POST /v1/batches", json.dumps(batch))
+
+        def has_progress():
+            assert worker.memory_info().rss - before < 300 << 20
+            return len(mallory.get("/v1/workflows?workflow=batch-operation&status=completed")["workflows"]) >= 2
+
+        eventually("two batches have ended", has_progress, 180)
