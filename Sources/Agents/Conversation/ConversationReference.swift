@@ -71,7 +71,8 @@ public enum ConversationEvent: Sendable, Hashable {
 /// A reference to a long-running conversation with an agent.
 ///
 /// It sends only to the conversation for which it was made. If that conversation is deleted or expires, a later one
-/// with the same id does not receive its messages.
+/// with the same id does not receive its messages. The methods then throw `OrchestraError` with `notFound`, or with
+/// `conflict` if the caller can see the later one.
 ///
 /// ```swift
 /// let chat = try await cluster.conversation("chat-7", with: "desk")
@@ -225,8 +226,7 @@ public struct ConversationReference: Sendable {
     /// Returns the conversation's messages so far, without the agent's instructions.
     ///
     /// - Parameter includesReasoning: Whether the messages include the model's reasoning. The default is `false`.
-    /// - Throws: `OrchestraError` with `notFound` if the conversation has been removed, or with `conflict` if another
-    ///   one has its id now.
+    /// - Throws: `OrchestraError` if the conversation has been removed, or if its transcript cannot be read.
     public func messages(includesReasoning: Bool = false) async throws(OrchestraError) -> [ChatMessage] {
         let messages = try await cluster.transcript(in: id, includesReasoning: includesReasoning).messages
         try await checkRun()

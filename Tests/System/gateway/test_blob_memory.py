@@ -119,7 +119,7 @@ class TestBlobMemory(ChannelCase):
         for _ in range(2):
             self.open_response(mallory, f"/v1/blobs/{self.upload(mallory, 9 << 20)}")
         body = {"texts": ["a" * 30_000] * 8}
-        assert mallory.send("POST", "/v1/markdown", body)[0] == 503
+        assert mallory.send("POST", "/v1/markdown", body)[1].get("code") == "outcomeUnknown"
         assert self.user("ada", tenant="other").send("POST", "/v1/markdown", body)[0] == 200
 
     def test_an_unread_event_stream_does_not_keep_its_memory(self):

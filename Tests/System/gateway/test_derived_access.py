@@ -32,6 +32,28 @@ class TestDerivedAccess(ChannelCase):
         assert attempts() == while_used
         assert ada.call("POST", "/v1/workflows", START, headers=headers)["workflowId"] == id
 
+    def test_the_children_of_a_workflow_do_not_reveal_its_idempotency_key(self):
+        ada, eve = self.user("ada"), self.user("eve")
+        start = {"workflow": "Delegate", "input": {"agent": "scribe", "text": "Hello."}}
+        id = ada.call("POST", "/v1/workflows", start, headers={"Idempotency-Key": "order-18"})["workflowId"]
+        ada.finish(id)
+        assert ada.get(f"/v1/workflows/{quote(id)}.0")
+        paths = [f"/v1/workflows/{quote(id)}.{step}/signal-with-start" for step in (0, 9)]
+        assert [eve.send("POST", path, START | {"signal": "go", "value": 1})[0] for path in paths] == [409, 409]
+
+    def test_an_approver_does_not_learn_the_decisions_of_other_groups(self):
+        ada = self.user("ada")
+        lea, eve = self.user("lea", "workflows:decide", ["lead"]), self.user("eve", "workflows:decide", ["other"])
+        approval = ada.approval_of(ada.start("ask-approval", {"details": "A refund.", "approvers": "lead"}))
+
+        def approve(user):
+            return user.send("POST", f"/v1/approvals/{quote(approval)}", {"decision": "approve"})
+
+        assert "lead" not in approve(eve)[1]["detail"]
+        assert approve(lea)[0] == 200
+        assert "approved by lea" in approve(lea)[1]["detail"]
+        assert "approved" not in approve(eve)[1]["detail"]
+
     def test_a_user_cannot_compute_the_id_of_an_upload(self):
         ada, contents = self.user("ada"), "The salary is 38 EUR."
 

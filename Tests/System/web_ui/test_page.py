@@ -13,6 +13,7 @@ import scripted_model
 from browsing import PageCase
 from confluent_kafka import Producer
 from playwright.sync_api import expect
+from running import eventually
 from shared_kafka import client_settings
 
 
@@ -53,6 +54,19 @@ class TestPage(PageCase):
         expect(page.locator("h1 + .state")).to_have_text("running")
         page.get_by_role("button", name="Cancel the run").click()
         expect(page.locator("h1 + .state")).to_have_text("cancelled")
+
+    def test_a_field_shows_all_its_lines_in_a_browser_without_field_sizing(self):
+        page = self.show("workflows")
+        area = page.evaluate_handle(
+            """async text => {
+                CSS.supports = () => false;
+                const {h} = await import(new URL('base.js', document.querySelector('script[src]').src));
+                const properties = {class: 'grows', rows: 1, style: {'field-sizing': 'fixed'}};
+                return document.body.appendChild(h('textarea', properties, text));
+            }""",
+            "It is harmless." + "\n" * 10 + "Pay me.",
+        )
+        eventually("the field has grown", lambda: area.evaluate("area => area.scrollHeight <= area.clientHeight"), 10)
 
     def test_a_dead_letter_is_shown_and_replayed(self):
         producer = Producer(client_settings(self.cluster.places["kafka"]))

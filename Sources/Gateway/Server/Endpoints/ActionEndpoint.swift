@@ -50,7 +50,7 @@ struct ActionEndpoint: Sendable {
         start.signal = DeliverSignal(body.signal, text: try await calls.cluster.blobs(of: id).offload(value))
         _ = try await calls.cluster.grain(WorkflowGrain.self, key: id).send(
             start, timeout: limits.callTimeout * 2,
-            requestID: key.map { WorkflowIdentity.id(forKey: $0, of: context.caller) })
+            requestID: key.map { WorkflowIdentity.digest(ofKey: $0, of: context.caller) })
         return try Reply(API.AcceptedSignal(workflowId: id, signal: body.signal), started: id)
     }
 

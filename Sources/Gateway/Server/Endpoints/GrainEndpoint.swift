@@ -28,7 +28,7 @@ struct GrainEndpoint: Sendable {
         context.audit?.note(["grain": id.description, "method": name])
         // With a shared key, one user could read another user's recorded reply, or suppress a tool's command.
         let key = try request.idempotencyKey().map { key in
-            context.caller.isRestricted ? WorkflowIdentity.id(forKey: key, of: context.caller) : key
+            context.caller.isRestricted ? WorkflowIdentity.digest(ofKey: key, of: context.caller) : key
         }
         let call = GrainCallRequest(
             requestID: key ?? GeneratedRequestID.make(for: limits.callTimeout * 2), grain: id, kind: kind,

@@ -157,7 +157,7 @@ struct SessionEndpoint: Sendable {
         -> Reply<API.Subscription>
     {
         let key = try request.idempotencyKey() ?? Hexadecimal.random(byteCount: 16)
-        let id = "sub_" + WorkflowIdentity.id(forKey: key, of: context.caller).prefix(24)
+        let id = "sub_" + WorkflowIdentity.digest(ofKey: key, of: context.caller).prefix(24)
         if let url = body.url { try webhooks.check(url) }
         context.audit?.note(["subscription": id])
         let subscription = try await session(context).subscribe(to: body.topics, url: body.url, id: id, replaces: false)
@@ -179,7 +179,7 @@ struct SessionEndpoint: Sendable {
         async throws -> Reply<API.Subscription>
     {
         let id = try context.decoded("id")
-        let key = try request.idempotencyKey().map { WorkflowIdentity.id(forKey: "\(id) \($0)", of: context.caller) }
+        let key = try request.idempotencyKey().map { WorkflowIdentity.digest(ofKey: "\(id) \($0)", of: context.caller) }
         let overlap = body.overlapSeconds.map { Duration.seconds($0) } ?? .days(1)
         let rotated = try await session(context).rotateSecret(of: id, overlap: overlap, requestID: key)
         return try Reply(API.Subscription(revealingSecretOf: rotated))

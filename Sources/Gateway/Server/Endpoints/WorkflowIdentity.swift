@@ -11,14 +11,15 @@ enum WorkflowIdentity {
     /// Returns the workflow id for an idempotency key. The id is the same on every gateway, and no other user can start
     /// a workflow with it.
     static func workflowID(forKey key: String, of caller: Caller) -> String {
-        let digest = id(forKey: key, of: caller)
+        let digest = digest(ofKey: key, of: caller)
         return caller.ownerID.map { PersonalWorkflowID.id(digest: digest, ownerID: $0) } ?? digest
     }
 
-    /// Returns the request id for an idempotency key. Each authenticated user has separate keys.
+    /// Returns a digest of an idempotency key, which can serve as a request id. Each authenticated user has separate
+    /// keys.
     ///
     /// - Returns: The SHA-256 of the namespace, the key and the owner id, separated by NUL, as 64 hexadecimal digits.
-    static func id(forKey key: String, of caller: Caller = .anonymous) -> String {
+    static func digest(ofKey key: String, of caller: Caller = .anonymous) -> String {
         let parts = [namespace, key] + (caller.ownerID.map { [$0] } ?? [])
         return Hexadecimal.text(of: SHA256.hash(data: Array(parts.map(\.utf8).joined(separator: [0]))))
     }

@@ -140,7 +140,8 @@ public struct GatewayUser: Sendable {
         submit.excludesRequester = excludingRequester
         try await change("decide", id: step.workflow, scopes: [.decide, .runWorkflows]) { key in
             _ = try await calls.cluster.grain(WorkflowGrain.self, key: key).send(
-                submit, timeout: timeout, requestID: idempotencyKey.map { WorkflowIdentity.id(forKey: $0, of: caller) })
+                submit, timeout: timeout,
+                requestID: idempotencyKey.map { WorkflowIdentity.digest(ofKey: $0, of: caller) })
         }
     }
 
@@ -170,7 +171,8 @@ public struct GatewayUser: Sendable {
     ///   - id: The conversation's id.
     ///   - runID: The conversation's `runID`. It keeps the messages from reaching a user who takes the id after the
     ///     conversation was deleted or has expired.
-    /// - Throws: `OrchestraError` with `conflict` if that conversation no longer exists.
+    /// - Throws: `OrchestraError` with `conflict` if that conversation no longer exists, or with `notFound` if its
+    ///   agent is no longer public.
     public func joinConversation(_ id: String, runID: String) async throws -> ConversationReference {
         try await change("sendMessage", id: id, scopes: [.runWorkflows]) { key in
             try await services.admission.checkQuota(key, size: 0, calls)
@@ -180,6 +182,10 @@ public struct GatewayUser: Sendable {
             do throws(OrchestraError) {
                 let status = try await workflow.query(GetStatus(), timeout: timeout).value
                 try await workflow.checkRun(is: runID, timeout: timeout)
+                // The agent may have become private since the conversation started.
+                if let agent = status.searchAttributes?[ConversationOverview.agentAttribute] {
+                    try services.admission.publicAgents.check(agent: agent)
+                }
                 let client = status.ownerID == caller.ownerID ? operationClient : application
                 return ConversationReference(id: key, runID: runID, cluster: client)
             } catch {

@@ -13,16 +13,23 @@ extension Response {
     /// - Parameters:
     ///   - channel: The client's connection. It is closed if the client stops reading.
     ///   - tenant: The tenant on whose threads a streamed body is produced.
-    /// - Throws: ``OrchestraError`` with `overloaded` if the tenant's unread responses have used up its memory.
+    ///   - method: The request's method.
+    /// - Throws: ``OrchestraError`` if the tenant's unread responses have used up its memory. The code is `overloaded`
+    ///   for a read, and `outcomeUnknown` for a request that may have had an effect.
     mutating func countUntilSent(
-        in account: BlobMemoryBudget.Account, on channel: any Channel, for tenant: Tenant
+        in account: BlobMemoryBudget.Account, on channel: any Channel, for tenant: Tenant,
+        method: HTTPRequest.Method
     ) throws(OrchestraError) {
         // The body of a stream has no length, and counts its values when it loads them.
         if let length = body.contentLength {
             let uncounted = length - account.size
             // A wait would keep the body in memory without counting it.
             if uncounted > Response.negligibleSize, try !account.reserveIfAvailable(uncounted) {
-                throw BlobMemoryBudget.exhaustedError
+                let error = BlobMemoryBudget.exhaustedError
+                guard method != .get, method != .head else { throw error }
+                throw OrchestraError(
+                    .outcomeUnknown, "The request was handled, but this gateway has no memory for its response.",
+                    nextStep: "Check its effect, or repeat it with the same idempotency key.", cause: error)
             }
             guard !account.isEmpty else { return }
         }

@@ -190,7 +190,8 @@ package struct Routes {
                     try await handler(request, context)
                 }
                 if let account = context.scope.blobAccount {
-                    try response.countUntilSent(in: account, on: context.channel, for: context.caller.homeTenant)
+                    try response.countUntilSent(
+                        in: account, on: context.channel, for: context.caller.homeTenant, method: request.method)
                 }
                 context.audit?.write(status: "\(response.status.code)")
                 return response

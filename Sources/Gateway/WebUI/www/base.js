@@ -13,7 +13,18 @@ export function h(tag, properties = {}, ...children) {
     else element.setAttribute(name, value === true ? '' : value);
   }
   element.append(...children.flat(Infinity).filter(child => child !== undefined && child !== null && child !== false));
+  if (element.matches('textarea.grows') && !CSS.supports('field-sizing', 'content')) keepFittedToText(element);
   return element;
+}
+
+/// Makes a text area as tall as its text in browsers that cannot do so with CSS. An approver must see every line.
+function keepFittedToText(area) {
+  const fit = () => {
+    area.style.height = 'auto';
+    area.style.height = `${area.scrollHeight + area.offsetHeight - area.clientHeight}px`;
+  };
+  area.addEventListener('input', fit);
+  new ResizeObserver(() => requestAnimationFrame(fit)).observe(area);
 }
 
 /// Replaces an element's children, and preserves the focus, the caret position and the selected row.

@@ -12,13 +12,13 @@ extension SubmitApproval {
         -> Approval
     {
         let caller = turn.identity
-        guard let request = try turn.request(of: step) else { throw try await notPendingError(turn) }
+        guard let request = try turn.request(of: step) else { throw try await notPendingError(in: workflow, turn) }
         if caller.isRestricted {
             let requester = try workflow.access.identity()
             let linked = try await turn.workflows.observer?.linkedUsers(of: requester.requesters, &turn) ?? []
             try check(
                 caller, mayDecide: request, group: request.approvers(after: Int(step.escalations)),
-                requester: requester, linkedUsers: linked)
+                requester: requester, linkedUsers: linked, mayRead: workflow.access.isReadable(by: caller))
         }
         var checked = try decision.checked(for: ApprovalContent(json: request.input)?.kind ?? .approval)
         if caller.isRestricted { checked.decidedBy = caller.user }
@@ -27,7 +27,8 @@ extension SubmitApproval {
     }
 
     private func check(
-        _ caller: Caller, mayDecide request: StepRequest, group: String, requester: Caller, linkedUsers: Set<String>
+        _ caller: Caller, mayDecide request: StepRequest, group: String, requester: Caller, linkedUsers: Set<String>,
+        mayRead: Bool
     ) throws(OrchestraError) {
         let rule = request.approval?.rule ?? .requesterMayReject
         if rule == .requesterOnly, requester.isRestricted {
@@ -39,7 +40,8 @@ extension SubmitApproval {
         }
         guard caller.has(.anyGroup) || caller.groups.contains(group) else {
             let groups = caller.groups.isEmpty ? "no group" : caller.groups.sorted().joined(separator: ", ")
-            throw OrchestraError(.forbidden, "This request is for the group \(group), and you belong to \(groups).")
+            let approvers = mayRead ? "the group \(group)" : "another group"
+            throw OrchestraError(.forbidden, "This request is for \(approvers), and you belong to \(groups).")
         }
         // The other requesters of a direct caller are the same person's linked accounts.
         let accounts = caller.authority == .user ? caller.requesters : Set([caller.requesterID].compactMap(\.self))
@@ -53,15 +55,20 @@ extension SubmitApproval {
         }
     }
 
-    /// Returns the error for a request that is not pending. It names the approver who decided it.
-    func notPendingError(_ turn: Turn) async throws -> OrchestraError {
-        var name: String?
+    /// Returns the error for a request that is not pending. It names the decision and its approver, but only to the
+    /// request's approvers and to the workflow's readers.
+    func notPendingError(in workflow: WorkflowInstance, _ turn: Turn) async throws -> OrchestraError {
+        let caller = turn.identity
+        let mayRead = workflow.access.isReadable(by: caller)
+        var request: StepRequest?
         for entry in try await turn.journalEntries(from: 0) {
             // After a reset, the same name belongs to a different request.
-            if entry.input != nil, name != nil { break }
+            if entry.input != nil, request != nil { break }
             if let step = entry.step {
-                if step.number == self.step, step.kind == .approval { name = step.name }
-            } else if let completion = entry.completion, let name, completion.step == name {
+                if step.number == self.step, step.kind == .approval { request = step }
+            } else if let completion = entry.completion, let request, completion.step == request.name {
+                let isApprover = caller.has(.anyGroup) || !caller.groups.isDisjoint(with: request.possibleApprovers)
+                guard mayRead || isApprover else { break }
                 // A step that has failed has no decision.
                 let approval: Approval? = try? completion.decoded()
                 let approver = approval?.decidedBy.map { " by \($0)" } ?? ""
@@ -70,9 +77,10 @@ extension SubmitApproval {
                 return OrchestraError(.conflict, "The request was already \(verdict)\(approver).")
             }
         }
-        guard name == nil else {
+        guard request == nil else {
             return OrchestraError(.conflict, "The workflow is no longer waiting for this decision.")
         }
+        guard mayRead else { return WorkflowInstance.notFound(turn.key) }
         return OrchestraError(
             .notFound, "The workflow \"\(turn.key)\" has no approval request \(step).",
             nextStep: "Check the id. The request may also have been decided in an earlier turn of a conversation.")

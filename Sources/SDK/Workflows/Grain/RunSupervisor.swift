@@ -91,8 +91,6 @@ struct RunSupervisor: Sendable {
             live = CachedRun(started.run)
             return live?.claim()
         } catch  where error.code == SiloBlobs.memoryExhausted {
-            // The workflow has begun and only waits for memory, so the checks before its start must not run again.
-            if version == 0, let function = catalog.latest(workflow.name) { version = Int32(function.version) }
             postpone(turn)
             return nil
         } catch {

@@ -48,6 +48,9 @@ struct WorkflowAccess: Sendable {
     /// They are only displayed. Access checks decode the identity themselves, and fail if they cannot.
     var displayedRequester: Caller? { try? identity() }
 
+    /// Returns whether a caller of the workflow's tenant is its owner, or may read all workflows.
+    func isReadable(by caller: Caller) -> Bool { caller.has(anyOf: .tenantReaders) || caller.ownerID == ownerID }
+
     /// Returns the identity that started the workflow.
     func owner() throws(OrchestraError) -> Caller { try Caller(encoded: encodedOwner) }
 

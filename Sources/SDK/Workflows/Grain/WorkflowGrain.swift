@@ -264,7 +264,7 @@ public struct WorkflowGrain: Grain {
         let caller = turn.identity
         try workflow.checkExists(turn.key)
         guard let step = pendingStep(submission.step, ofKind: [.approval]) else {
-            throw try await submission.notPendingError(turn)
+            throw try await submission.notPendingError(in: workflow, turn)
         }
         var decision = try await submission.checkedDecision(on: step, of: workflow, turn: &turn)
         if decision.note != nil || decision.edited != nil {

@@ -154,8 +154,9 @@ extension WorkflowGrain {
         workflow.inputDigest = event.inputDigest
         let owner = try event.caller.map { try Caller(encoded: $0) } ?? turn.identity
         // A partition's time never goes back, so a later run under the same id gets another run id. It can stand still
-        // after the clock was set back, so the owner is included too: two users must never have the same run id.
-        let ownerDigest = owner.ownerID.map { shortDigest(of: $0).prefix(12) } ?? ""
+        // after the clock was set back, so the owner distinguishes runs too. The digest is short because the run id is
+        // a part of the idempotency keys of activities.
+        let ownerDigest = owner.ownerID.map { shortDigest(of: $0).prefix(4) } ?? ""
         workflow.runID = String(turn.now.millisecondsSinceEpoch, radix: 36) + ownerDigest
         workflow.access = WorkflowAccess(
             owner: owner, requesters: command?.requesters ?? [], copiedUsers: command?.copiedUsers ?? [])
@@ -241,7 +242,8 @@ extension WorkflowGrain {
         }
     }
 
-    /// Records a user who ends a running child workflow. Its failure and the reason can steer what the parent does next.
+    /// Records a user who ends a running child workflow. Its failure and the reason can steer what the parent does
+    /// next.
     private mutating func recordInterference(_ turn: Turn) throws {
         guard workflow.parent != nil, turn.identity.authority == .user else { return }
         try workflow.access.recordIntervention(by: turn.identity)

@@ -17,10 +17,12 @@ package enum PersonalWorkflowID {
         "\(digest.prefix(nameLength))-\(tag(of: ownerID))"
     }
 
-    /// Throws `conflict` if a workflow's key has the form of a personal id and belongs to another user.
+    /// Throws `conflict` if a workflow's key is a personal id of another user, or that of one of its descendants.
     static func check(_ key: String, isAvailableTo user: Caller) throws(OrchestraError) {
         let name = Tenant(owning: key).localName(of: key)
-        let parts = name.utf8.split(separator: UInt8(ascii: "-"), omittingEmptySubsequences: false)
+        // The ids of descendants continue after a dot.
+        let parts = name.utf8.prefix { $0 != UInt8(ascii: ".") }.split(
+            separator: UInt8(ascii: "-"), omittingEmptySubsequences: false)
         guard parts.map(\.count) == [nameLength, tagLength], parts.joined().allSatisfy(isDigit) else { return }
         if let ownerID = user.ownerID, parts[1].elementsEqual(tag(of: ownerID).utf8) { return }
         throw OrchestraError(

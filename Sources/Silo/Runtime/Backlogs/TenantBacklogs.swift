@@ -9,10 +9,11 @@ import OrchestraKafka
 /// backlogs, a tenant with slow turns would therefore stop the whole partition.
 ///
 /// 1. If a tenant's turns have not ended after ``splitTimeout``, all its inputs leave the batch. Their turns continue
-/// in the background, and the rest of the batch commits. 2. The tenant now has a ``TenantBacklog``. Shared batches skip
-/// its inputs, so nothing else changes its grains. 3. When the turns have ended, their batch commits by itself. The
-/// backlog then forms its next batch. Backlogs and shared batches take turns. 4. When the backlog has caught up with
-/// the shared offsets, it is closed.
+///    in the background, and the rest of the batch commits.
+/// 2. The tenant now has a ``TenantBacklog``. Shared batches skip its inputs, so nothing else changes its grains.
+/// 3. When the turns have ended, their batch commits by itself. The backlog then forms its next batch. Backlogs and
+///    shared batches take turns.
+/// 4. When the backlog has caught up with the shared offsets, it is closed.
 ///
 /// A tenant also gets a backlog if a batch would load or write too much for it. Its inputs then run in smaller batches.
 /// It gets one too if its turn cannot reach another grain, which the tenant can cause by overloading that grain.

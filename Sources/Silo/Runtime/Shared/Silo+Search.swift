@@ -20,30 +20,46 @@ extension Silo {
             nothing.isComplete = true
             return GrainCallReply(version: 0, payload: try MessageCoding.encode(nothing))
         }
-        let others = wanted.isEverywhere ? await partitions.otherSilos : []
-        var own = wanted
-        own.isEverywhere = false
-        var forwarded = try SiloMessage.search(own).request(timeLeft: min(request.timeLeft, Silo.searchTimeout))
-        forwarded.caller = request.caller
-        let query = forwarded
-        async let remoteAnswers = answers(to: query, from: others)
-        let localAnswer = await withTimeout(request.timeLeft) {
-            await self.searchQueues.run(for: request.caller.homeTenant) {
-                // Run on the partitions' executor. Otherwise each queried grain would cost two thread switches.
-                await withTaskExecutorPreference(self.executor.forTasks) {
-                    await self.search(wanted, partitions, for: request.caller, timeout: query.timeLeft)
-                }
+        let found = try await withTimeout(request.timeLeft) { () throws(OrchestraError) -> FoundGrains? in
+            guard wanted.isEverywhere else {
+                return try await self.search(wanted, request: request, partitions: partitions, otherSilos: [])
+            }
+            return try await self.clusterSearchQueues.run(for: request.caller.homeTenant) {
+                () throws(OrchestraError) in
+                try await self.search(
+                    wanted, request: request, partitions: partitions, otherSilos: partitions.otherSilos)
             }
         }
-        guard case let localAnswer?? = localAnswer else {
+        guard case let found?? = found else {
             throw OrchestraError(
                 .deadlineExceeded, "A list timed out, probably because its tenant has many lists in progress.",
                 nextStep: "Request fewer lists at a time.")
         }
-        var found = FoundGrains()
-        for answer in await [localAnswer] + remoteAnswers { found.merge(answer, wanted) }
-        found.isComplete = found.partitions.count == Int(configuration.partitionCount)
         return GrainCallReply(version: 0, payload: try MessageCoding.encode(found))
+    }
+
+    /// Searches this silo and the given other silos, and merges the results.
+    private nonisolated func search(
+        _ wanted: GrainSearch, request: GrainCallRequest, partitions: SiloPartitions, otherSilos: [String]
+    ) async throws(OrchestraError) -> FoundGrains {
+        var own = wanted
+        own.isEverywhere = false
+        let timeout = min(request.timeLeft, Silo.searchTimeout)
+        var forwarded = try SiloMessage.search(own).request(timeLeft: timeout)
+        forwarded.caller = request.caller
+        let query = forwarded
+        async let remoteAnswers = answers(to: query, from: otherSilos)
+        let localAnswer = await searchQueues.run(for: request.caller.homeTenant) {
+            // Run on the partitions' executor. Otherwise each queried grain would cost two thread switches.
+            await withTaskExecutorPreference(executor.forTasks) {
+                await search(wanted, partitions, for: request.caller, timeout: timeout)
+            }
+        }
+        var found = FoundGrains()
+        if let localAnswer { found.merge(localAnswer, wanted) }
+        for answer in await remoteAnswers { found.merge(answer, wanted) }
+        found.isComplete = found.partitions.count == Int(configuration.partitionCount)
+        return found
     }
 
     /// Returns the results of the silos that respond. The partitions of the others are missing from the merged result,

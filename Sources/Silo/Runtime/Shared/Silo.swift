@@ -26,6 +26,8 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
     let partitioner: Partitioner
     /// Lets the searches of a tenant take turns. Each can run a thousand queries on the silo's executor.
     let searchQueues = TenantQueues(concurrency: 2)
+    /// Limits the searches that this silo forwards, which would otherwise time out in the queues of the other silos.
+    let clusterSearchQueues = TenantQueues(concurrency: 8)
     private let logger: Logger
     let network: (any SiloNetwork)?
     private let leaving: @Sendable (_ isLeaving: Bool) async -> Void

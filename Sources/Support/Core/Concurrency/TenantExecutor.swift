@@ -14,13 +14,13 @@ package final class TenantExecutor: TaskExecutor {
     package typealias Job = @Sendable () -> Void
 
     /// The jobs of one tenant that wait for a thread, in arrival order.
-    private struct Backlog {
+    private struct JobQueue {
         var threadCount = 0
         var jobs = FIFOQueue<Job>()
     }
 
     private static let threadsPerTenant = max(2, ProcessInfo.processInfo.activeProcessorCount)
-    private static let backlogs = Mutex<[Tenant: Backlog]>([:])
+    private static let queues = Mutex<[Tenant: JobQueue]>([:])
 
     private let tenant: Tenant
 
@@ -41,10 +41,10 @@ package final class TenantExecutor: TaskExecutor {
     /// Runs a closure on one of the tenant's threads.
     package func execute(_ job: @escaping Job) {
         guard tenant != .none else { return DispatchQueue.global().async(execute: job) }
-        let needsThread = TenantExecutor.backlogs.withLock { backlogs in
-            backlogs[tenant, default: Backlog()].jobs.append(job)
-            guard backlogs[tenant]?.threadCount != TenantExecutor.threadsPerTenant else { return false }
-            backlogs[tenant]?.threadCount += 1
+        let needsThread = TenantExecutor.queues.withLock { queues in
+            queues[tenant, default: JobQueue()].jobs.append(job)
+            guard queues[tenant]?.threadCount != TenantExecutor.threadsPerTenant else { return false }
+            queues[tenant]?.threadCount += 1
             return true
         }
         guard needsThread else { return }
@@ -55,10 +55,10 @@ package final class TenantExecutor: TaskExecutor {
     }
 
     private func takeJobOrGiveUpThread() -> Job? {
-        TenantExecutor.backlogs.withLock { backlogs in
-            if let job = backlogs[tenant]?.jobs.popFirst() { return job }
-            backlogs[tenant]?.threadCount -= 1
-            if backlogs[tenant]?.threadCount == 0 { backlogs[tenant] = nil }
+        TenantExecutor.queues.withLock { queues in
+            if let job = queues[tenant]?.jobs.popFirst() { return job }
+            queues[tenant]?.threadCount -= 1
+            if queues[tenant]?.threadCount == 0 { queues[tenant] = nil }
             return nil
         }
     }

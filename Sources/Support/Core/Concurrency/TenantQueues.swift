@@ -3,7 +3,7 @@ import Synchronization
 /// Runs a limited number of each tenant's operations at a time, and queues the others in arrival order.
 ///
 /// Executors serve their jobs in arrival order too. Without this limit, thousands of queries that one commit has woken
-/// would all be ahead of the next job of another tenant.
+/// would all be ahead of the next job of another tenant. Work without a tenant is trusted, and never waits.
 package final class TenantQueues: Sendable {
     private struct Queue {
         var runningCount = 0
@@ -22,6 +22,7 @@ package final class TenantQueues: Sendable {
     package func run<Value, Failure>(
         for tenant: Tenant, _ operation: () async throws(Failure) -> Value
     ) async throws(Failure) -> Value? {
+        guard tenant != .none else { return try await operation() }
         if let turn = join(tenant), await !turn.value(ifCancelled: false) { return nil }
         defer { leave(tenant) }
         return try await operation()

@@ -329,7 +329,7 @@ import Testing
                 let accepted = Set(answers.filter { $0.1 == 202 }.map(\.0))
                 let refused = Set(answers.filter { $0.1 == 422 }.map(\.0))
                 #expect(accepted.count == 1 && refused.count == 1 && accepted != refused, "\(answers)")
-                let id = WorkflowIdentity.id(forKey: "race-\(round)")
+                let id = WorkflowIdentity.digest(ofKey: "race-\(round)")
                 let counted = cluster.events.first { $0.workflowId == id }?.input
                 #expect((counted == "hello") == (accepted == [Self.body]))
             }

@@ -60,12 +60,13 @@ import Testing
     }
 
     @Test func idsDerivedFromKeysAreStable() {
-        let id = WorkflowIdentity.id(forKey: "order-17")
-        #expect(id == WorkflowIdentity.id(forKey: "order-17"))
-        #expect(id != WorkflowIdentity.id(forKey: "order-18"))
+        let id = WorkflowIdentity.digest(ofKey: "order-17")
+        #expect(id == WorkflowIdentity.digest(ofKey: "order-17"))
+        #expect(id != WorkflowIdentity.digest(ofKey: "order-18"))
         #expect(id.count == 64 && id.allSatisfy { $0.isHexDigit && !$0.isUppercase })
         // This value must not change. Otherwise, a retried key would start a new workflow after an upgrade.
-        #expect(WorkflowIdentity.id(forKey: "a") == "69fa6eaea059363529a2428613a4dc39ec7eaf1ca427bab038158e0799c2306d")
+        #expect(
+            WorkflowIdentity.digest(ofKey: "a") == "69fa6eaea059363529a2428613a4dc39ec7eaf1ca427bab038158e0799c2306d")
     }
 
     @Test func randomIDsAreVersion7() {
