@@ -27,22 +27,15 @@ package struct ConversationOverview: Codable, Sendable {
 extension OrchestraClient {
     /// Returns the summaries of conversations in the same order. A conversation without messages has none.
     package func summaries(of conversations: [WorkflowSnapshot]) async throws -> [ConversationOverview?] {
-        try await withThrowingTaskGroup(of: (Int, ConversationOverview?).self) { group in
-            for (index, conversation) in conversations.enumerated() {
-                group.addTask {
-                    do throws(OrchestraError) {
-                        let handle = try workflow(Conversation.self, id: conversation.workflowID)
-                        return (
-                            index, try await handle.query(ConversationOverview.queryName, as: ConversationOverview.self)
-                        )
-                    } catch {
-                        // The conversation may have been deleted since it was listed.
-                        guard error.code == .notFound else { throw error }
-                        return (index, nil)
-                    }
-                }
+        try await conversations.fanOut(for: caller.homeTenant) { conversation in
+            do throws(OrchestraError) {
+                let handle = try workflow(Conversation.self, id: conversation.workflowID)
+                return try await handle.query(ConversationOverview.queryName, as: ConversationOverview.self)
+            } catch {
+                // The conversation may have been deleted since it was listed.
+                guard error.code == .notFound else { throw error }
+                return nil
             }
-            return try await group.reduce(into: Array(repeating: nil, count: conversations.count)) { $0[$1.0] = $1.1 }
         }
     }
 }

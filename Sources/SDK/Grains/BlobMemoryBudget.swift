@@ -5,7 +5,7 @@ import Synchronization
 ///
 /// A small request can refer to a large blob, so the limits on requests and records do not bound this memory. Each
 /// request, task or run of a workflow function therefore has an ``Account``, which counts the blobs that it has loaded
-/// until it ends. Long transcripts and journals count too. See ``OrchestraClient/countingLargeReplies()``.
+/// until it ends. Long transcripts and journals count too. See ``OrchestraClient/countingLargeReplies(beyond:)``.
 ///
 /// A tenant can use half of the budget, and a user three quarters of that. In addition, one account of each tenant can
 /// *overdraw* the budget. That account never has to wait, so accounts cannot deadlock, and no tenant can keep another
@@ -160,6 +160,9 @@ package final class BlobMemoryBudget: Sendable {
         self.accountLimit = accountLimit
         self.maximumWait = maximumWait
     }
+
+    /// The number of reservations that are waiting for memory.
+    package var waiterCount: Int { state.withLock { $0.waiters.count } }
 
     private func checkAccountSize(_ size: Int) throws(OrchestraError) {
         guard size > accountLimit else { return }

@@ -75,36 +75,15 @@ public struct OrchestraClient: Sendable {
     /// Returns a client that counts the replies to its queries as it does blobs if their total is large.
     ///
     /// Use it for work that keeps what it reads, such as all pages of a transcript.
-    package func countingLargeReplies() -> OrchestraClient {
+    ///
+    /// - Parameter allowance: The total size in bytes up to which replies are not counted, so that ordinary work never
+    ///   waits for memory.
+    package func countingLargeReplies(beyond allowance: Int = 256 << 10) -> OrchestraClient {
         guard let blobAccount, !countsLargeReplies else { return self }
         var client = self
-        client.handler = CountedReplies(next: handler, account: blobAccount)
+        client.handler = CountedReplies(next: handler, account: blobAccount, allowance: allowance)
         client.countsLargeReplies = true
         return client
-    }
-
-    private final class CountedReplies: GrainCallHandler {
-        /// The total size in bytes up to which replies are not counted, so that ordinary work never waits for memory.
-        private static let allowance = 256 << 10
-
-        private let next: any GrainCallHandler
-        private let account: BlobMemoryBudget.Account
-        private let receivedSize = Atomic(0)
-
-        init(next: any GrainCallHandler, account: BlobMemoryBudget.Account) {
-            self.next = next
-            self.account = account
-        }
-
-        func handle(_ request: GrainCallRequest) async throws(OrchestraError) -> GrainCallReply {
-            let reply = try await next.handle(request)
-            // A command has already taken effect, so its reply must not be refused.
-            guard request.kind != .command else { return reply }
-            if receivedSize.add(reply.payload.count, ordering: .relaxed).newValue > CountedReplies.allowance {
-                try await account.reserve(reply.payload.count)
-            }
-            return reply
-        }
     }
 
     private struct TracedCalls: GrainCallHandler {

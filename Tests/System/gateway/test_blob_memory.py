@@ -122,6 +122,16 @@ class TestBlobMemory(ChannelCase):
         assert mallory.send("POST", "/v1/markdown", body)[1].get("code") == "outcomeUnknown"
         assert self.user("ada", tenant="other").send("POST", "/v1/markdown", body)[0] == 200
 
+    def test_the_events_of_a_workflow_count_until_they_are_read(self):
+        mallory = self.user("mallory")
+        id = mallory.start("Tagged", {"attributes": {}, "waits": True})
+        mallory.call("POST", f"/v1/workflows/{id}/signals/go", "a" * 100_000)
+        mallory.finish(id)
+        assert self.open_response(mallory, f"/v1/workflows/{id}/events").read().count(b"a") > 100_000
+        for _ in range(2):
+            self.open_response(mallory, f"/v1/blobs/{self.upload(mallory, 9 << 20)}")
+        assert self.open_response(mallory, f"/v1/workflows/{id}/events").status == 503
+
     def test_an_unread_event_stream_does_not_keep_its_memory(self):
         mallory = self.user("mallory")
         blob = self.upload(mallory, 10 << 20)

@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import json
+import select
 import time
 
 import psutil
@@ -52,3 +53,28 @@ class TestBursts(ChannelCase):
             return len(mallory.get("/v1/workflows?workflow=batch-operation&status=completed")["workflows"]) >= 2
 
         eventually("two batches have ended", has_progress, 180)
+
+    def test_a_burst_of_delivery_lists_takes_little_memory(self):
+        mallory = self.user("mallory")
+        subscription = mallory.subscribe("workflow.completed", url=self.receiver.hook().url)
+        for _ in range(100):
+            mallory.start("Tagged", {"attributes": {}})
+        eventually("all deliveries are listed", lambda: len(mallory.deliveries(subscription)) == 100)
+        gateway = psutil.Process(self.cluster.pids()["gateway-1"])
+        before = gateway.memory_info().rss
+        line = f"GET /v1/me/subscriptions/{subscription['id']}/deliveries"
+        connections = [self.begin_request(mallory, line) for _ in range(500)]
+
+        def has_responses():
+            assert gateway.memory_info().rss - before < 250 << 20
+            return len(select.select(connections, [], [], 0)[0]) >= 50
+
+        eventually("some lists have arrived", has_responses, 120)
+
+    def test_an_idle_connection_does_not_keep_large_buffers(self):
+        mallory = self.user("mallory")
+        gateway = psutil.Process(self.cluster.pids()["gateway-1"])
+        before = gateway.memory_info().rss
+        for _ in range(400):
+            assert self.begin_request(mallory, "POST /mcp", "x" * 1_000_000).recv(4_096).split()[1] == b"400"
+        assert gateway.memory_info().rss - before < 400 * (200 << 10)

@@ -7,10 +7,11 @@ from channels import READ, ChannelCase, quote
 from running import request
 
 MANAGE = f"{READ},workflows:manage"
+AGENT_FILES = {"scribe": "instructions: You write.", "office": "team: sequential\nmembers: [scribe, clerk]"}
 START = {"workflow": "Tagged", "input": {"attributes": {}}}
 
 
-@pytest.mark.cluster(agent_files={"scribe": "instructions: You write."})
+@pytest.mark.cluster(agent_files=AGENT_FILES)
 class TestDerivedAccess(ChannelCase):
     def test_a_user_cannot_take_or_probe_another_users_idempotency_key(self):
         ada, eve, boss = self.user("ada"), self.user("eve"), self.user("boss", MANAGE)
@@ -34,7 +35,7 @@ class TestDerivedAccess(ChannelCase):
 
     def test_the_children_of_a_workflow_do_not_reveal_its_idempotency_key(self):
         ada, eve = self.user("ada"), self.user("eve")
-        start = {"workflow": "Delegate", "input": {"agent": "scribe", "text": "Hello."}}
+        start = {"workflow": "Delegate", "input": {"agent": "office", "text": "Hello."}}
         id = ada.call("POST", "/v1/workflows", start, headers={"Idempotency-Key": "order-18"})["workflowId"]
         ada.finish(id)
         assert ada.get(f"/v1/workflows/{quote(id)}.0")

@@ -1,5 +1,6 @@
 import OrchestraCore
 import OrchestraGrains
+import Synchronization
 
 /// The default vector store, which needs no setup and serves collections of up to about 100,000 chunks.
 ///
@@ -14,11 +15,13 @@ public struct EmbeddedVectorStore: VectorStore {
     /// The store's name, which is `embedded`.
     public let name = "embedded"
     private let cache: SegmentCache
+    /// A search keeps its segments even if the cache evicts them, so a tenant loads one collection at a time.
+    private let loadQueues = TenantQueues(concurrency: 1)
 
     /// Creates a store.
     ///
     /// - Parameter cacheSize: The memory for indexes on each worker, in bytes. It should hold all collections that are
-    ///   in frequent use. The default is 1 GiB.
+    ///   in frequent use. A tenant cannot search a collection whose index is larger. The default is 1 GiB.
     public init(cacheSize: Int = 1 << 30) { cache = SegmentCache(capacity: cacheSize) }
 
     public func write(_ documents: [VectorDocument], to collection: VectorCollection) async throws {
@@ -82,14 +85,47 @@ public struct EmbeddedVectorStore: VectorStore {
 
     @concurrent
     public func search(_ query: VectorQuery, in collection: VectorCollection) async throws -> [VectorMatch] {
-        let segments = try await collection.usedBuckets().concurrentMap(width: 4) { status in
+        let buckets = try await collection.usedBuckets()
+        if let segments = try loadedSegments(of: buckets, in: collection) { return segments.search(query) }
+        let tenant = collection.tenant.flatMap { Tenant($0) } ?? .none
+        let matches = try await loadQueues.run(for: tenant) {
+            try await loadSegments(of: buckets, in: collection, sizeLimit: tenant == .none ? .max : cache.capacity)
+                .search(query)
+        }
+        guard let matches else { throw CancellationError() }
+        return matches
+    }
+
+    /// Returns the segments of some buckets, or `nil` unless the cache has all of them.
+    private func loadedSegments(of buckets: [BucketDirectory.Status], in collection: VectorCollection) throws
+        -> [SearchSegment]?
+    {
+        let segments = try buckets.compactMap { status in
+            cache.loadedSegment(try collection.bucket(status.number).id.key, revision: status.revision)
+        }
+        return segments.count == buckets.count ? segments : nil
+    }
+
+    /// Returns the segments of some buckets, and loads those that the cache lacks.
+    ///
+    /// - Throws: `OrchestraError` with `tooLarge` as soon as the segments exceed `sizeLimit` bytes.
+    private func loadSegments(of buckets: [BucketDirectory.Status], in collection: VectorCollection, sizeLimit: Int)
+        async throws -> [SearchSegment]
+    {
+        let totalSize = Atomic(0)
+        return try await buckets.concurrentMap(width: 4) { status in
             let bucket = try collection.bucket(status.number)
-            return try await cache.segment(bucket.id.key, revision: status.revision) {
+            let segment = try await cache.segment(bucket.id.key, revision: status.revision) {
                 SearchSegment(
                     try await bucket.records(StoredDocument.self, id: \.id), dimensions: collection.dimensions)
             }
+            guard totalSize.add(segment.size, ordering: .relaxed).newValue <= sizeLimit else {
+                throw OrchestraError(
+                    .tooLarge, "The index of the collection \"\(collection.name)\" needs more than \(sizeLimit) bytes.",
+                    nextStep: "Remove documents, raise the store's cacheSize, or use the PostgreSQL store.")
+            }
+            return segment
         }
-        return segments.search(query)
     }
 
     private static func bucket(of id: String) -> Int { Int(partition(forKey: id.utf8, count: bucketCount)) }

@@ -7,6 +7,8 @@ final class SegmentCache: Sendable {
         var revision: Int
         /// The task is unstructured, because all concurrent searches share it and any of them may be cancelled.
         var loading: Task<SearchSegment, any Error>
+        /// The result of `loading`, once it has succeeded.
+        var segment: SearchSegment?
         var size = 0
         var lastUse: Int
     }
@@ -17,11 +19,21 @@ final class SegmentCache: Sendable {
         var uses = 0
     }
 
-    private let capacity: Int
+    let capacity: Int
     private let state = Mutex(State())
 
     /// Creates a cache that holds about `capacity` bytes.
     init(capacity: Int) { self.capacity = capacity }
+
+    /// Returns a segment if it has already been loaded at this revision or a later one.
+    func loadedSegment(_ key: String, revision: Int) -> SearchSegment? {
+        state.withLock { state in
+            guard let entry = state.entries[key], entry.revision >= revision else { return nil }
+            state.uses += 1
+            state.entries[key]?.lastUse = state.uses
+            return entry.segment
+        }
+    }
 
     /// Returns the segment with a key if it has been loaded at this revision or a later one, and otherwise loads it.
     func segment(
@@ -43,6 +55,7 @@ final class SegmentCache: Sendable {
         state.withLock { state in
             guard let entry = state.entries[key], entry.loading == loading, entry.size == 0 else { return }
             guard case .success(let segment) = result else { return state.entries[key] = nil }
+            state.entries[key]?.segment = segment
             state.entries[key]?.size = segment.size + 1_000
             state.size += segment.size + 1_000
             guard state.size > capacity else { return }

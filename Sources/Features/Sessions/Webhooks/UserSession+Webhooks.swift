@@ -19,13 +19,11 @@ extension UserSession {
         let subscription = try await subscription(id)
         _ = try subscription.requiredWebhook()
         let page = try await notifications(after: cursor, limit: limit)
-        let found = try await withThrowingTaskGroup(of: API.Delivery.self) { group in
-            for entry in page.entries where entry.webhooks.contains(id) {
-                group.addTask { try await describeDelivery(of: entry, to: subscription) }
-            }
-            return try await group.reduce(into: []) { $0.append($1) }
+        let entries = page.entries.filter { $0.webhooks.contains(id) }
+        let deliveries = try await entries.fanOut(for: cluster.caller.homeTenant) { entry in
+            try await describeDelivery(of: entry, to: subscription)
         }
-        return (found.sorted { $0.sequence < $1.sequence }, page)
+        return (deliveries, page)
     }
 
     /// Sends a notification to a webhook again, under the same id. A pending delivery makes its next attempt now.

@@ -1,9 +1,11 @@
 import Hummingbird
 import OrchestraCore
+import OrchestraGrains
 import OrchestraMembershipNetwork
 import OrchestraTransport
 import OrchestraWorkflows
 import ServiceLifecycle
+import Synchronization
 
 /// The endpoints that stream workflow and cluster events as Server-Sent Events.
 struct EventEndpoint: Sendable {
@@ -23,42 +25,56 @@ struct EventEndpoint: Sendable {
     /// workflow finishes.
     func workflow(_ request: Request, _ context: Routes.Context) async throws -> EventReply<WorkflowEvents> {
         let id = try context.workflowID(isChange: false)
-        let calls = context.calls
-        // Fetch the first batch before the stream starts, so that an error can still set the HTTP status.
-        let first = try await next(id, after: request.headers[.lastEventID], timeout: .zero, calls)
+        // Fetch the first page before the stream starts, so that an error can still set the HTTP status.
+        let first = Mutex(try await nextPage(of: id, after: request.headers[.lastEventID], timeout: .zero, context))
         // A browser reconnects whenever a stream ends, unless it receives 204.
-        if let first, first.events.isEmpty, first.isLast { return EventReply(base: Response(status: .noContent)) }
+        if first.withLock({ $0?.isEmptyAndLast == true }) { return EventReply(base: Response(status: .noContent)) }
         let response = try Response.events(streams, for: context.holder) { writer in
-            var reply = first
+            var page = first.withLock { $0.take() }
             var last = request.headers[.lastEventID]
             while context.scope.isStillAdmitted {
-                for event in reply?.events ?? [] {
+                for event in page?.reply.events ?? [] {
                     try await writer.send(event.name, id: event.id, event.data.jsonBytes)
                     last = event.id
                 }
-                if reply?.isLast == true { return }
-                if reply == nil { try await writer.ping() }
-                reply = try await next(id, after: last, timeout: Response.pingInterval, calls)
+                if page?.reply.isLast == true { return }
+                // The page's memory is released before the stream waits.
+                if page.take() == nil { try await writer.ping() }
+                page = try await nextPage(of: id, after: last, timeout: Response.pingInterval, context)
             }
         }
         return EventReply(base: response)
     }
 
+    /// Some events of a workflow, which count toward the tenant's memory until the client has read them.
+    private struct Page {
+        /// The size up to which a page does not count, in bytes. A tenant can have thousands of streams.
+        static let negligibleSize = 16 << 10
+
+        var reply: GetEvents.Reply
+        var account: BlobMemoryBudget.Account?
+
+        var isEmptyAndLast: Bool { reply.events.isEmpty && reply.isLast }
+    }
+
     /// Returns the next events, or `nil` if there were none within the timeout or the owner is unavailable.
-    private func next(
-        _ id: String, after last: String?, timeout time: Duration, _ calls: WorkflowCalls
-    ) async throws -> GetEvents.Reply? {
+    private func nextPage(
+        of id: String, after last: String?, timeout time: Duration, _ context: Routes.Context
+    ) async throws -> Page? {
+        let cluster = context.cluster.withNewBlobAccount().countingLargeReplies(beyond: Page.negligibleSize)
         do {
-            return try await cancelWhenGracefulShutdown {
-                try await calls.events(of: id, after: last, timeout: max(time, .milliseconds(500)))
+            let reply = try await cancelWhenGracefulShutdown {
+                try await WorkflowCalls(cluster: cluster)
+                    .events(of: id, after: last, timeout: max(time, .milliseconds(500)))
             }
+            return Page(reply: reply, account: cluster.blobAccount)
         } catch let error as OrchestraError where error.code == .deadlineExceeded {
             return nil
         } catch let error as OrchestraError where error.code == .unauthorized && time > .zero {
             // The stream checks the credential next, and then ends normally.
             return nil
-        } catch let error as OrchestraError where error.code == .unavailable && time > .zero {
-            // The owner is unavailable. Wait for another silo to take over.
+        } catch let error as OrchestraError where [.unavailable, .overloaded].contains(error.code) && time > .zero {
+            // Wait for another silo to take over, or for the tenant's other streams to release their memory.
             try await cancelWhenGracefulShutdown { try await Task.sleep(for: .milliseconds(250)) }
             return nil
         }

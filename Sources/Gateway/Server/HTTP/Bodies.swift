@@ -28,6 +28,8 @@ struct RequestBodies: Sendable {
     private let largeByteLimiter: ConcurrencyLimiter
     /// Limits the number of requests in progress.
     let requestLimiter: ConcurrencyLimiter
+    /// A read is cheap to send but can load much data, so only some of each tenant's reads run at a time.
+    private let readQueues = TenantQueues(concurrency: 256)
 
     init(_ limits: GatewayLimits) {
         self.limits = limits
@@ -120,6 +122,16 @@ struct RequestBodies: Sendable {
         }
         defer { requestLimiter.release(for: holder) }
         return try await work()
+    }
+
+    /// Runs a short operation without a body like ``admit(_:_:)``, when it is its turn among those of its tenant.
+    func admitInTurn<Result>(_ context: Routes.Context, _ work: () async throws -> Result) async throws -> Result {
+        try await admit(context) {
+            guard let result = try await readQueues.run(for: context.caller.homeTenant, work) else {
+                throw CancellationError()
+            }
+            return result
+        }
     }
 
     /// Reads a body as JSON. `use` receives `nil` for an empty body.

@@ -17,6 +17,7 @@ import OrchestraTransport
 /// - It fails a request body that does not arrive in time. The endpoint that reads the body returns that error.
 /// - It fails a body that arrives in too many small chunks, each of which costs time on an event loop that all
 ///   connections share.
+/// - It keeps the receive buffers small. A connection keeps them while it is idle, and no budget counts them.
 /// - It prevents one address from using nearly all connections.
 ///
 /// The handler is confined to its channel's event loop.
@@ -37,6 +38,10 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     private static let freeChunks = 1_024
     /// The number of bytes that allow one more chunk.
     private static let bytesPerChunk = 512
+    /// The maximum size of a receive buffer, in bytes.
+    private static let receiveBufferSize = 16 << 10
+    /// The number of reads in one round of the event loop, each of which has its own buffer.
+    private static let readsPerRound: UInt = 2
 
     private let maximumBodySize: Int
     private let bodyTimeout: Duration
@@ -72,6 +77,11 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
         let address = context.remoteAddress?.ipAddress ?? ""
         guard addresses.acquire(for: ConcurrencyLimiter.Holder(address)) else { return context.close(promise: nil) }
         self.address = address
+        let allocator = AdaptiveRecvByteBufferAllocator(
+            minimum: 64, initial: 2 << 10, maximum: ConnectionHandler.receiveBufferSize)
+        // These fail only if the connection has already closed.
+        _ = context.channel.setOption(.recvAllocator, value: allocator)
+        _ = context.channel.setOption(.maxMessagesPerRead, value: ConnectionHandler.readsPerRound)
         context.fireChannelActive()
     }
 

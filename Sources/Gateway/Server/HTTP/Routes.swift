@@ -125,7 +125,7 @@ package struct Routes {
         add(method, path: path, endpoint: described) { [bodies] request, context in
             let result =
                 isCounted
-                ? try await bodies.admit(context) { try await handler(request, context) }
+                ? try await bodies.admitInTurn(context) { try await handler(request, context) }
                 : try await handler(request, context)
             return try await result.response(status: endpoint.status)
         }

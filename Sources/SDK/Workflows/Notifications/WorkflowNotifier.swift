@@ -119,9 +119,9 @@ struct WorkflowNotifier {
         to audience: NotificationAudience? = nil, turn: inout Turn
     ) throws {
         guard publishesNotifications(turn) else { return }
-        try turn.publish(
-            NotificationEvent(topic, title: title, data: data, to: audience ?? .readers(owner: workflow.access.ownerID))
-        )
+        // Owning administrative work gives no right to read it.
+        let owner = turn.workflows.latest(workflow.name)?.isAdministrative == true ? nil : workflow.access.ownerID
+        try turn.publish(NotificationEvent(topic, title: title, data: data, to: audience ?? .readers(owner: owner)))
     }
 }
 

@@ -17,6 +17,23 @@ import Testing
         try await VectorStoreConformance.replacement.run(EmbeddedVectorStore(cacheSize: 0))
     }
 
+    @Test func aTenantCannotSearchACollectionThatExceedsTheCache() async throws {
+        let cluster = try await TestCluster()
+        let store = EmbeddedVectorStore(cacheSize: 100_000)
+        let client = try cluster.client.restricted(to: "acme")
+        let collection = VectorCollection(tenant: "acme", name: "c", dimensions: 0, cluster: client)
+        func add(_ numbers: Range<Int>) async throws {
+            let chunk = VectorDocument.Chunk(text: String(repeating: "word ", count: 200))
+            try await store.write(numbers.map { .init(id: "\($0)", version: "", chunks: [chunk]) }, to: collection)
+        }
+        let query = VectorQuery(.keywords("word"), limit: 1)
+        try await add(0..<10)
+        #expect(try await store.search(query, in: collection).count == 1)
+        try await add(10..<100)
+        let error = await #expect(throws: OrchestraError.self) { try await store.search(query, in: collection) }
+        #expect(error?.code == .tooLarge)
+    }
+
     /// `make test-postgres` runs this test, because Debian 12 has no pgvector.
     @Test(.enabled(if: postgres != nil), arguments: VectorStoreConformance.allCases)
     func postgresStoreConforms(_ check: VectorStoreConformance) async throws {

@@ -38,6 +38,31 @@ import Testing
         withExtendedLifetime(accounts) {}
     }
 
+    @Test func aReplyThatDoesNotFitIsDroppedAndRequestedAgain() async throws {
+        final class LargeReplies: GrainCallHandler {
+            let count = Atomic(0)
+
+            func handle(_ request: GrainCallRequest) async throws(OrchestraError) -> GrainCallReply {
+                let version = count.add(1, ordering: .relaxed).newValue
+                return GrainCallReply(version: UInt64(version), payload: Bytes(repeating: 0, count: 100))
+            }
+        }
+        let others = try [200, 1_000].map { try account("evil", loading: $0) }
+        let silo = LargeReplies()
+        var client = OrchestraClient(handler: silo)
+        client.blobAccount = try account("evil")
+        let handler = client.countingLargeReplies(beyond: 0).handler
+        let query = GrainCallRequest(
+            requestID: "1", grain: try GrainID(type: "counter", key: "a"), kind: .query, method: "Read", payload: [],
+            timeLeft: .seconds(1))
+        async let reply = handler.handle(query)
+        try await eventually("the reply waits for memory") { budget.waiterCount == 1 }
+        others[0].close()
+        #expect(try await reply.version == 2)
+        #expect(client.blobAccount?.size == 100)
+        others[1].close()
+    }
+
     @Test func inputsInRecordsCountTowardTheBudget() throws {
         struct Holds: Workflow {
             var items: [[String: Int]]
