@@ -66,8 +66,8 @@ class TestBursts(ChannelCase):
         connections = [self.begin_request(mallory, line) for _ in range(500)]
 
         def has_responses():
-            assert gateway.memory_info().rss - before < 250 << 20
-            return len(select.select(connections, [], [], 0)[0]) >= 50
+            assert gateway.memory_info().rss - before < 120 << 20
+            return len(select.select(connections, [], [], 0)[0]) >= 100
 
         eventually("some lists have arrived", has_responses, 120)
 
