@@ -344,7 +344,8 @@ extension GrainReference<WorkflowGrain> {
         let start = StartWorkflow(
             workflow: original.workflow, input: input ?? entries.first?.input ?? .empty,
             known: known, inputIsStored: input == nil, origin: "\(self.id.key)/\(step)",
-            decisions: decisions, requesters: provenance.requesters, hasForeignInput: provenance.hasForeignInput,
+            originalOwnerID: owner.ownerID, decisions: decisions, requesters: provenance.requesters,
+            hasForeignInput: provenance.hasForeignInput,
             copiedUsers: Set(original.copiedUsers + [owner.requesterID].compactMap(\.self)), target: target)
         let key = try Tenant(owning: self.id.key).resolve(id ?? UUID().uuidString.lowercased())
         let new = GrainReference(id: try GrainID(type: WorkflowGrain.type, key: key), handler: handler)

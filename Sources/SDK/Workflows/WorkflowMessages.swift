@@ -124,6 +124,8 @@ public struct StartWorkflow: GrainCommand {
     var inputIsStored: Bool?
     /// For a fork, the original's id and the first step to run, as `id/step`.
     var origin: String?
+    /// For a fork, the owner id of the original.
+    var originalOwnerID: String?
     /// For a fork, the decisions that were made in the original.
     var decisions: [PastDecision]?
     /// The users who have requested the work that this workflow copies, as a fork does. They cannot approve its

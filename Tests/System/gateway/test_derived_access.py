@@ -7,7 +7,12 @@ from channels import READ, ChannelCase, quote
 from running import request
 
 MANAGE = f"{READ},workflows:manage"
-AGENT_FILES = {"scribe": "instructions: You write.", "office": "team: sequential\nmembers: [scribe, clerk]"}
+AGENT_FILES = {
+    "personal-review": "team: sequential\nmembers: [scribe, {person: me}]",
+    "personal": "instructions: You remember.\nmemory: user",
+    "scribe": "instructions: You write.",
+    "office": "team: sequential\nmembers: [scribe, clerk]",
+}
 START = {"workflow": "Tagged", "input": {"attributes": {}}}
 
 
@@ -54,6 +59,24 @@ class TestDerivedAccess(ChannelCase):
         assert approve(lea)[0] == 200
         assert "approved by lea" in approve(lea)[1]["detail"]
         assert "approved" not in approve(eve)[1]["detail"]
+
+    def test_a_fork_of_a_namesakes_work_cannot_read_the_users_own_memory(self):
+        token, key = self.user("boss", READ), self.key_user("boss", MANAGE)
+        key.call("POST", "memories", {"text": "My salary is 123456."})
+        id = token.start("conversation", {"agent": "personal", "input": 'use recall {"query": "salary"}'})
+        token.finish(id)
+        fork = key.call("POST", f"/v1/workflows/{quote(id)}/fork", {"from": "model 1"})["workflowId"]
+        key.finish(fork)
+        transcript = str(token.get(f"/v1/conversations/{quote(fork)}"))
+        assert "123456" not in transcript
+        assert "is unavailable" in transcript
+
+    def test_an_approver_does_not_learn_another_users_confirmation(self):
+        ada, anyone = self.user("ada"), self.key_user("anyone", "workflows:decide")
+        id = ada.start("conversation", {"agent": "personal-review", "input": "Hello."})
+        path = f"/v1/approvals/{quote(ada.approval_of(id))}"
+        ada.call("POST", path, {"decision": "approve"})
+        assert "approved" not in anyone.send("POST", path, {"decision": "approve"})[1]["detail"]
 
     def test_a_user_cannot_compute_the_id_of_an_upload(self):
         ada, contents = self.user("ada"), "The salary is 38 EUR."

@@ -18,7 +18,8 @@ extension SubmitApproval {
             let linked = try await turn.workflows.observer?.linkedUsers(of: requester.requesters, &turn) ?? []
             try check(
                 caller, mayDecide: request, group: request.approvers(after: Int(step.escalations)),
-                requester: requester, linkedUsers: linked, mayRead: workflow.access.isReadable(by: caller))
+                requester: requester, linkedUsers: linked,
+                mayRead: workflow.isReadable(by: caller, catalog: turn.workflows))
         }
         var checked = try decision.checked(for: ApprovalContent(json: request.input)?.kind ?? .approval)
         if caller.isRestricted { checked.decidedBy = caller.user }
@@ -59,7 +60,7 @@ extension SubmitApproval {
     /// request's approvers and to the workflow's readers.
     func notPendingError(in workflow: WorkflowInstance, _ turn: Turn) async throws -> OrchestraError {
         let caller = turn.identity
-        let mayRead = workflow.access.isReadable(by: caller)
+        let mayRead = workflow.isReadable(by: caller, catalog: turn.workflows)
         var request: StepRequest?
         for entry in try await turn.journalEntries(from: 0) {
             // After a reset, the same name belongs to a different request.
@@ -67,8 +68,9 @@ extension SubmitApproval {
             if let step = entry.step {
                 if step.number == self.step, step.kind == .approval { request = step }
             } else if let completion = entry.completion, let request, completion.step == request.name {
-                let isApprover = caller.has(.anyGroup) || !caller.groups.isDisjoint(with: request.possibleApprovers)
-                guard mayRead || isApprover else { break }
+                // The journal does not say whether the request was escalated, so only its first group counts.
+                let isInGroup = caller.has(.anyGroup) || caller.groups.contains(request.target)
+                guard mayRead || isInGroup && request.approval?.rule != .requesterOnly else { break }
                 // A step that has failed has no decision.
                 let approval: Approval? = try? completion.decoded()
                 let approver = approval?.decidedBy.map { " by \($0)" } ?? ""

@@ -48,9 +48,6 @@ struct WorkflowAccess: Sendable {
     /// They are only displayed. Access checks decode the identity themselves, and fail if they cannot.
     var displayedRequester: Caller? { try? identity() }
 
-    /// Returns whether a caller of the workflow's tenant is its owner, or may read all workflows.
-    func isReadable(by caller: Caller) -> Bool { caller.has(anyOf: .tenantReaders) || caller.ownerID == ownerID }
-
     /// Returns the identity that started the workflow.
     func owner() throws(OrchestraError) -> Caller { try Caller(encoded: encodedOwner) }
 
@@ -112,7 +109,9 @@ struct WorkflowAccess: Sendable {
     ///
     /// Unlike the sender of a message, that user has not written the text that the work follows.
     func identity(takenOverBy user: Caller) throws(OrchestraError) -> Caller {
-        let hasOtherAuthors = try owner().requesters.contains { $0 != user.requesterID }
+        // A key and a token with the same name are one requester, but they have separate memories.
+        let hasOtherOwner = ownerID != nil && ownerID != user.ownerID
+        let hasOtherAuthors = try owner().requesters.contains { $0 != user.requesterID } || hasOtherOwner
         return hasOtherAuthors && user.isRestricted ? user.changing { $0.hasForeignInput = true } : user
     }
 
@@ -142,8 +141,12 @@ struct WorkflowAccess: Sendable {
     }
 
     /// Records that the owner has forked the work, which may have the text of other users.
-    mutating func recordFork() throws(OrchestraError) {
-        if try identity(takenOverBy: owner()).fields.hasForeignInput { try markForeignInput() }
+    ///
+    /// - Parameter originalOwnerID: The owner of the workflow that was forked, if it has one.
+    mutating func recordFork(ofWorkOf originalOwnerID: String?) throws(OrchestraError) {
+        var original = self
+        original.ownerID = originalOwnerID
+        if try original.identity(takenOverBy: owner()).fields.hasForeignInput { try markForeignInput() }
     }
 
     /// Marks the identity of all later steps if another user's text is about to reach the function.

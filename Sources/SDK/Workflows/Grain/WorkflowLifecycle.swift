@@ -160,7 +160,7 @@ extension WorkflowGrain {
         workflow.runID = String(turn.now.millisecondsSinceEpoch, radix: 36) + ownerDigest
         workflow.access = WorkflowAccess(
             owner: owner, requesters: command?.requesters ?? [], copiedUsers: command?.copiedUsers ?? [])
-        if command?.origin != nil { try workflow.access.recordFork() }
+        if let command, command.origin != nil { try workflow.access.recordFork(ofWorkOf: command.originalOwnerID) }
         if command?.hasForeignInput == true { try workflow.access.markForeignInput() }
         workflow.parent = event.parent.flatMap { StepID($0) }
         workflow.startedBy = workflow.parent?.workflow ?? command?.schedule

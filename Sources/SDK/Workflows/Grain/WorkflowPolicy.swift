@@ -64,17 +64,14 @@ extension WorkflowGrain: BuiltInGrain {
     ///   `forbidden`.
     private func authorize(_ request: AccessRequest, to right: WorkflowRight) throws(OrchestraError) {
         let caller = request.caller
-        // Administrative work has the data of other users, which its owner must not keep after losing the scope.
-        let isAdministrative = request.workflows.latest(workflow.name)?.isAdministrative == true
-        let isOwner = caller.has(.run) && caller.ownerID == workflow.access.ownerID && !isAdministrative
-        guard !workflow.isVacant, !workflow.isInternal, isOwner || caller.has(anyOf: .tenantReaders) else {
+        guard workflow.isReadable(by: caller, catalog: request.workflows) else {
             throw WorkflowInstance.notFound(request.key)
         }
         switch right {
         case .read: return
         case .manage: try request.require(anyOf: [.manage])
         case .change:
-            guard isOwner || caller.has(.manage) else {
+            guard workflow.isOwned(by: caller, catalog: request.workflows) || caller.has(.manage) else {
                 throw OrchestraError(
                     .forbidden, "The workflow \"\(request.key)\" belongs to another user.",
                     nextStep: "Use a key or token with the scope workflows:manage.")
@@ -138,6 +135,19 @@ extension WorkflowGrain: BuiltInGrain {
                 .forbidden, "The workflow \"\(request.key)\" cannot be run again on its own. \(error.message)",
                 nextStep: "Fork or reset the workflow that runs it.")
         }
+    }
+}
+
+extension WorkflowInstance {
+    /// Returns whether the workflow exists, and a caller of its tenant may read it.
+    func isReadable(by caller: Caller, catalog: WorkflowCatalog) -> Bool {
+        !isVacant && !isInternal && (caller.has(anyOf: .tenantReaders) || isOwned(by: caller, catalog: catalog))
+    }
+
+    /// Returns whether a caller has the rights of the workflow's owner.
+    fileprivate func isOwned(by caller: Caller, catalog: WorkflowCatalog) -> Bool {
+        // Administrative work has the data of other users, which its owner must not keep after losing the scope.
+        caller.has(.run) && caller.ownerID == access.ownerID && catalog.latest(name)?.isAdministrative != true
     }
 }
 

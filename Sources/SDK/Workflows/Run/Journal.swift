@@ -178,17 +178,6 @@ package struct StepRequest: Codable, Sendable, Hashable {
         return group
     }
 
-    /// The group that decides an approval request, and those to which it can be escalated.
-    var possibleApprovers: Set<String> {
-        var groups: Set = [target]
-        var next = approval?.onTimeout
-        while case .escalate(let group, _, let onTimeout) = next {
-            groups.insert(group)
-            next = onTimeout
-        }
-        return groups
-    }
-
     /// Returns the action at the timeout of an approval request that has been escalated `count` times.
     func escalation(after count: Int) -> Escalation? {
         var next = approval?.onTimeout
