@@ -64,3 +64,17 @@ extension TenantBlobs {
         }
     }
 }
+
+extension [Attachment] {
+    /// The size of the attachments in memory, in bytes. It does not include the contents of blobs.
+    package var totalSize: Int {
+        reduce(0) { size, attachment in
+            let sourceSize =
+                switch attachment.source {
+                case .data(let bytes): bytes.count
+                case .blob(let text), .url(let text): text.utf8.count
+                }
+            return size + sourceSize + attachment.mediaType.utf8.count + (attachment.name?.utf8.count ?? 0)
+        }
+    }
+}

@@ -140,13 +140,13 @@ package struct ConversationFollower: Sendable {
         defer { members.cancel() }
         while true {
             // Each page counts against the node's memory only until it has been handled.
-            let cluster = listener.cluster.withNewBlobAccount()
+            let cluster = listener.cluster.countingOnePage()
             defer { cluster.blobAccount?.close() }
             let (status, page, current) = try await retryingOutages { [next, version] in
+                let workflow = try cluster.acrossTenants.grain(WorkflowGrain.self, key: key)
                 // The status is read first, so that no entry can follow a status that is final.
-                let (status, current) = try await listener.workflow.query(
+                let (status, current) = try await workflow.query(
                     GetStatus(), timeout: .seconds(30), newerThan: version)
-                let workflow = try cluster.countingLargeReplies().acrossTenants.grain(WorkflowGrain.self, key: key)
                 var page = try await workflow.elements(of: ConversationEntry.list, from: next).page
                 page.elements = try await cluster.blobs(of: key).loadingMessages(
                     of: page.elements, limit: ConversationFollower.maximumLoadedSize)

@@ -145,23 +145,18 @@ struct MessageHandler: Sendable {
             delivery.binding.runID = conversation.runID
             try await bot.send(EventRecord.RecordDelivery(delivery: delivery), to: EventRecord.self, message.id)
         }
-        let answer: String
-        do {
-            answer = try await retryingOutages {
-                draft.apply(.restarted)
-                return try await conversation.send(
-                    message.text, attachments: attachments, messageID: "discord-\(message.id)",
-                    timeout: MessageHandler.answerWaitInterval
-                ) { event in
-                    draft.apply(event)
-                    guard case .approvalRequested(let request) = event else { return }
-                    try await bot.attempt("post an approval request") {
-                        try await ApprovalButtons(bot).offer(request, in: message)
-                    }
+        let answer = try await retryingOutages {
+            draft.apply(.restarted)
+            return try await conversation.send(
+                message.text, attachments: attachments, messageID: "discord-\(message.id)",
+                timeout: MessageHandler.answerWaitInterval
+            ) { event in
+                draft.apply(event)
+                guard case .approvalRequested(let request) = event else { return }
+                try await bot.attempt("post an approval request") {
+                    try await ApprovalButtons(bot).offer(request, in: message)
                 }
             }
-        } catch let error as OrchestraError where error.code == .notFound {
-            throw OrchestraError(.conflict, "The conversation has been deleted.", cause: error)
         }
         return answer.trimmed.isEmpty ? "The agent's answer was empty." : answer
     }

@@ -86,6 +86,11 @@ public struct OrchestraClient: Sendable {
         return client
     }
 
+    /// Returns a client that reads one page of a stream. The page counts until the last copy of the client is released.
+    ///
+    /// A tenant can have thousands of streams, so only pages of up to 16 KiB do not count.
+    package func countingOnePage() -> OrchestraClient { withNewBlobAccount().countingLargeReplies(beyond: 16 << 10) }
+
     private struct TracedCalls: GrainCallHandler {
         let next: any GrainCallHandler
         let traceParent: String

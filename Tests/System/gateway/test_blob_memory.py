@@ -132,6 +132,20 @@ class TestBlobMemory(ChannelCase):
             self.open_response(mallory, f"/v1/blobs/{self.upload(mallory, 9 << 20)}")
         assert self.open_response(mallory, f"/v1/workflows/{id}/events").status == 503
 
+    def test_the_events_on_a_websocket_wait_for_memory(self):
+        mallory = self.user("mallory")
+        id = mallory.start("Tagged", {"attributes": {}, "waits": True})
+        mallory.call("POST", f"/v1/workflows/{id}/signals/go", "a" * 100_000)
+        mallory.finish(id)
+        unread = [self.open_response(mallory, f"/v1/blobs/{self.upload(mallory, 9 << 20)}") for _ in range(2)]
+        client = self.connect(mallory)
+        stream = client.follow("Workflow", workflowId=id)
+        with pytest.raises(TimeoutError):
+            client.connection.recv(2)
+        for response in unread:
+            response.read()
+        assert "a" * 100_000 in str(client.events(stream))
+
     def test_an_unread_event_stream_does_not_keep_its_memory(self):
         mallory = self.user("mallory")
         blob = self.upload(mallory, 10 << 20)

@@ -88,12 +88,11 @@ public struct EmbeddedVectorStore: VectorStore {
         let buckets = try await collection.usedBuckets()
         if let segments = try loadedSegments(of: buckets, in: collection) { return segments.search(query) }
         let tenant = collection.tenant.flatMap { Tenant($0) } ?? .none
-        let matches = try await loadQueues.run(for: tenant) {
+        let segments = try await loadQueues.run(for: tenant) {
             try await loadSegments(of: buckets, in: collection, sizeLimit: tenant == .none ? .max : cache.capacity)
-                .search(query)
         }
-        guard let matches else { throw CancellationError() }
-        return matches
+        guard let segments else { throw CancellationError() }
+        return segments.search(query)
     }
 
     /// Returns the segments of some buckets, or `nil` unless the cache has all of them.

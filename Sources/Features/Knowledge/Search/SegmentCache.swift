@@ -21,6 +21,8 @@ final class SegmentCache: Sendable {
 
     let capacity: Int
     private let state = Mutex(State())
+    /// A segment does not count while it is being built, so each tenant builds only a few at a time.
+    private let buildQueues = TenantQueues(concurrency: 4)
 
     /// Creates a cache that holds about `capacity` bytes.
     init(capacity: Int) { self.capacity = capacity }
@@ -46,7 +48,11 @@ final class SegmentCache: Sendable {
                 return entry.loading
             }
             // Concurrent searches share this task, so cancelling one search must not cancel the load.
-            let task = Task(executorPreference: TenantExecutor.ifNeeded(for: Tenant(owning: key))) { try await load() }
+            let tenant = Tenant(owning: key)
+            let task = Task(executorPreference: TenantExecutor.ifNeeded(for: tenant)) { [buildQueues] in
+                guard let segment = try await buildQueues.run(for: tenant, load) else { throw CancellationError() }
+                return segment
+            }
             let entry = Entry(revision: revision, loading: task, lastUse: state.uses)
             state.size -= state.entries.updateValue(entry, forKey: key)?.size ?? 0
             return entry.loading

@@ -84,7 +84,8 @@ struct ConversationEndpoint: Sendable {
             try await writer.send(data: event.data.jsonText, named: event.name)
         } isAbandoned: {
         }
-        return EventReply(base: try stream.response(streams, inputSize: message.text.utf8.count, context))
+        let inputSize = message.text.utf8.count + stored.totalSize
+        return EventReply(base: try stream.response(streams, inputSize: inputSize, context))
     }
 
     /// Sends a message and returns the final event of the stream.

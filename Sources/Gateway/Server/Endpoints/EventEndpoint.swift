@@ -48,20 +48,18 @@ struct EventEndpoint: Sendable {
 
     /// Some events of a workflow, which count toward the tenant's memory until the client has read them.
     private struct Page {
-        /// The size up to which a page does not count, in bytes. A tenant can have thousands of streams.
-        static let negligibleSize = 16 << 10
-
         var reply: GetEvents.Reply
         var account: BlobMemoryBudget.Account?
 
         var isEmptyAndLast: Bool { reply.events.isEmpty && reply.isLast }
     }
 
-    /// Returns the next events, or `nil` if there were none within the timeout or the owner is unavailable.
+    /// Returns the next events, or `nil` if there were none within the timeout, the owner is unavailable, or the tenant
+    /// has no memory for them.
     private func nextPage(
         of id: String, after last: String?, timeout time: Duration, _ context: Routes.Context
     ) async throws -> Page? {
-        let cluster = context.cluster.withNewBlobAccount().countingLargeReplies(beyond: Page.negligibleSize)
+        let cluster = context.cluster.countingOnePage()
         do {
             let reply = try await cancelWhenGracefulShutdown {
                 try await WorkflowCalls(cluster: cluster)

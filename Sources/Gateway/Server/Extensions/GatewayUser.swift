@@ -179,18 +179,19 @@ public struct GatewayUser: Sendable {
             // The extension has decided that the user may take part, even if another user owns the conversation.
             let application = cluster.asApplication
             let workflow = try application.grain(WorkflowGrain.self, key: key)
+            let status: WorkflowSnapshot
             do throws(OrchestraError) {
-                let status = try await workflow.query(GetStatus(), timeout: timeout).value
+                status = try await workflow.query(GetStatus(), timeout: timeout).value
                 try await workflow.checkRun(is: runID, timeout: timeout)
-                // The agent may have become private since the conversation started.
-                if let agent = status.searchAttributes?[ConversationOverview.agentAttribute] {
-                    try services.admission.publicAgents.check(agent: agent)
-                }
-                let client = status.ownerID == caller.ownerID ? operationClient : application
-                return ConversationReference(id: key, runID: runID, cluster: client)
             } catch {
                 throw error.code == .notFound ? OrchestraError.replacedRun(of: key) : error
             }
+            // The agent may have become private since the conversation started.
+            if let agent = status.searchAttributes?[ConversationOverview.agentAttribute] {
+                try services.admission.publicAgents.check(agent: agent)
+            }
+            let client = status.ownerID == caller.ownerID ? operationClient : application
+            return ConversationReference(id: key, runID: runID, cluster: client)
         }
     }
 

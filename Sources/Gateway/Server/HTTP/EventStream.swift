@@ -173,7 +173,7 @@ extension Response {
 /// its body is written.
 final class StreamSlot: Sendable {
     /// Each multiple of this input size counts as one more stream, which bounds the total memory of all streams.
-    private static let bytesPerSlot = 256 << 10
+    private static let bytesPerSlot = 128 << 10
 
     private let streams: ConcurrencyLimiter
     private let holder: ConcurrencyLimiter.Holder

@@ -52,13 +52,12 @@ struct CompletionRequest: Sendable {
     /// Whether the conversation is kept after its answer.
     var isStored = true
 
-    /// The approximate size of the messages in bytes. It includes the memory overhead of each message after the first,
+    /// The approximate size of the messages in bytes. It includes the memory overhead of each part after the first,
     /// so that a single message may use the whole input limit.
     var size: Int {
         messages.reduce(-100) { size, message in
-            message.attachments.reduce(size + message.content.utf8.count + 100) { size, attachment in
-                if case .data(let bytes) = attachment.source { size + bytes.count } else { size + 100 }
-            }
+            let overhead = 100 * max(message.parts.count, 1)
+            return size + message.content.utf8.count + overhead + message.attachments.totalSize
         }
     }
 

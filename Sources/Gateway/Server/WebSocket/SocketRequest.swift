@@ -122,13 +122,15 @@ struct SocketRequest {
     // MARK: Streams
 
     private func followNotifications(_ request: API.Socket.FollowNotifications) async throws -> Outcome {
-        let session = try session(of: request.group)
+        let firstSession = try session(of: request.group)
         let start = try position(request.after)
         // This read makes an invalid cursor fail the request instead of the stream.
-        _ = try await session.notifications(after: start, limit: 1)
+        _ = try await firstSession.notifications(after: start, limit: 1)
         return .stream(API.Empty()) { send in
             var cursor = start
             while true {
+                let session = try UserSession(group: request.group, cluster: user.calls.cluster.countingOnePage())
+                defer { withExtendedLifetime(session) {} }
                 let page = try await retryingOutages {
                     try await session.notifications(after: cursor, waitingUpTo: SocketRequest.pollTimeout)
                 }
@@ -147,11 +149,13 @@ struct SocketRequest {
 
     private func followWorkflow(_ request: API.Socket.FollowWorkflow) async throws -> Outcome {
         let id = try user.key(toRead: request.workflowId)
-        let calls = user.calls
-        _ = try await calls.status(of: id, timeout: .seconds(10))
+        _ = try await WorkflowCalls(cluster: user.calls.cluster.countingLargeReplies()).status(
+            of: id, timeout: .seconds(10))
         return .stream(API.Socket.WorkflowResult(workflowId: id)) { send in
             var cursor = request.after
             while true {
+                let calls = WorkflowCalls(cluster: user.calls.cluster.countingOnePage())
+                defer { withExtendedLifetime(calls) {} }
                 let reply = try await retryingOutages {
                     try await calls.events(of: id, after: cursor, timeout: SocketRequest.pollTimeout)
                 }

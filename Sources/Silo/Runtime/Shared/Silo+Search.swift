@@ -20,14 +20,17 @@ extension Silo {
             nothing.isComplete = true
             return GrainCallReply(version: 0, payload: try MessageCoding.encode(nothing))
         }
+        let deadline = ContinuousClock.now + min(request.timeLeft, .seconds(86_400))
         let found = try await withTimeout(request.timeLeft) { () throws(OrchestraError) -> FoundGrains? in
             guard wanted.isEverywhere else {
-                return try await self.search(wanted, request: request, partitions: partitions, otherSilos: [])
+                return try await self.search(
+                    wanted, for: request.caller, until: deadline, partitions: partitions, otherSilos: [])
             }
             return try await self.clusterSearchQueues.run(for: request.caller.homeTenant) {
                 () throws(OrchestraError) in
                 try await self.search(
-                    wanted, request: request, partitions: partitions, otherSilos: partitions.otherSilos)
+                    wanted, for: request.caller, until: deadline, partitions: partitions,
+                    otherSilos: partitions.otherSilos)
             }
         }
         guard case let found?? = found else {
@@ -40,19 +43,21 @@ extension Silo {
 
     /// Searches this silo and the given other silos, and merges the results.
     private nonisolated func search(
-        _ wanted: GrainSearch, request: GrainCallRequest, partitions: SiloPartitions, otherSilos: [String]
+        _ wanted: GrainSearch, for caller: Caller, until deadline: ContinuousClock.Instant,
+        partitions: SiloPartitions, otherSilos: [String]
     ) async throws(OrchestraError) -> FoundGrains {
         var own = wanted
         own.isEverywhere = false
-        let timeout = min(request.timeLeft, Silo.searchTimeout)
+        // The margin leaves time to return a partial result if a silo does not respond.
+        let timeout = min((deadline - .now) * 0.9, Silo.searchTimeout)
         var forwarded = try SiloMessage.search(own).request(timeLeft: timeout)
-        forwarded.caller = request.caller
+        forwarded.caller = caller
         let query = forwarded
         async let remoteAnswers = answers(to: query, from: otherSilos)
-        let localAnswer = await searchQueues.run(for: request.caller.homeTenant) {
+        let localAnswer = await searchQueues.run(for: caller.homeTenant) {
             // Run on the partitions' executor. Otherwise each queried grain would cost two thread switches.
             await withTaskExecutorPreference(executor.forTasks) {
-                await search(wanted, partitions, for: request.caller, timeout: timeout)
+                await search(wanted, partitions, for: caller, timeout: timeout)
             }
         }
         var found = FoundGrains()

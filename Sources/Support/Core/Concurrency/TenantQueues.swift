@@ -10,8 +10,13 @@ package final class TenantQueues: Sendable {
         var waiting = FIFOQueue<OneShot<Bool>>()
     }
 
+    private struct Owner: Hashable {
+        var tenant: Tenant
+        var user: String?
+    }
+
     private let concurrency: Int
-    private let queues = Mutex<[Tenant: Queue]>([:])
+    private let queues = Mutex<[Owner: Queue]>([:])
 
     /// - Parameter concurrency: The number of operations of one tenant that run at a time.
     package init(concurrency: Int) {
@@ -19,40 +24,43 @@ package final class TenantQueues: Sendable {
     }
 
     /// Runs an operation when it is its turn. Returns `nil` if the task is cancelled before that.
+    ///
+    /// - Parameter user: A user who has a separate queue within the tenant. By default, all users share one.
     package func run<Value, Failure>(
-        for tenant: Tenant, _ operation: () async throws(Failure) -> Value
+        for tenant: Tenant, user: String? = nil, _ operation: () async throws(Failure) -> Value
     ) async throws(Failure) -> Value? {
         guard tenant != .none else { return try await operation() }
-        if let turn = join(tenant), await !turn.value(ifCancelled: false) { return nil }
-        defer { leave(tenant) }
+        let owner = Owner(tenant: tenant, user: user)
+        if let turn = join(owner), await !turn.value(ifCancelled: false) { return nil }
+        defer { leave(owner) }
         return try await operation()
     }
 
     /// Returns the turn to wait for, or `nil` if the operation can start at once.
-    private func join(_ tenant: Tenant) -> OneShot<Bool>? {
+    private func join(_ owner: Owner) -> OneShot<Bool>? {
         queues.withLock { queues in
-            guard queues[tenant, default: Queue()].runningCount >= concurrency else {
-                queues[tenant, default: Queue()].runningCount += 1
+            guard queues[owner, default: Queue()].runningCount >= concurrency else {
+                queues[owner, default: Queue()].runningCount += 1
                 return nil
             }
             let turn = OneShot<Bool>()
-            queues[tenant]?.waiting.append(turn)
+            queues[owner]?.waiting.append(turn)
             return turn
         }
     }
 
     /// Passes an operation's place on to the next one that has not been cancelled.
-    private func leave(_ tenant: Tenant) {
-        while let next = takeNextOrFreePlace(tenant) {
+    private func leave(_ owner: Owner) {
+        while let next = takeNextOrFreePlace(owner) {
             if next.resolve(true) { return }
         }
     }
 
-    private func takeNextOrFreePlace(_ tenant: Tenant) -> OneShot<Bool>? {
+    private func takeNextOrFreePlace(_ owner: Owner) -> OneShot<Bool>? {
         queues.withLock { queues in
-            if let next = queues[tenant]?.waiting.popFirst() { return next }
-            queues[tenant]?.runningCount -= 1
-            if queues[tenant]?.runningCount == 0 { queues[tenant] = nil }
+            if let next = queues[owner]?.waiting.popFirst() { return next }
+            queues[owner]?.runningCount -= 1
+            if queues[owner]?.runningCount == 0 { queues[owner] = nil }
             return nil
         }
     }

@@ -50,6 +50,13 @@ import Testing
         #expect(problem?.nextStep != nil)
     }
 
+    @Test func theURLOfAnAttachmentCountsAsInput() throws {
+        let url = "https://example.com/" + String(repeating: "a", count: 10_000)
+        let image: JSONValue = ["type": "image_url", "image_url": ["url": .string(url)]]
+        let request = try parse(["model": "desk", "messages": [["role": "user", "content": [image]]]])
+        #expect(request.size > 10_000)
+    }
+
     @Test func dropsToolResultsOfAnyForm() throws {
         let request = try parse([
             "model": "desk",
