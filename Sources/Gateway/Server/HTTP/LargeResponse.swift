@@ -37,7 +37,9 @@ extension Response {
             defer { withExtendedLifetime(account) {} }
             // Only this task uses the writer, although it moves to other threads.
             nonisolated(unsafe) let chunkedWriter = ChunkedWriter(base: writer, channel: channel)
-            try await tenant.withOwnThreads { try await body.write(chunkedWriter) }
+            // A body with a length is already complete, and must not wait behind the tenant's other requests.
+            let producer = body.contentLength == nil ? tenant : .none
+            try await producer.withOwnThreads { try await body.write(chunkedWriter) }
         }
     }
 }
