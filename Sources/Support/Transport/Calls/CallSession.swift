@@ -180,7 +180,8 @@ final class CallSession: ConnectionSession, @unchecked Sendable {
     private func beginTask(_ request: GrainCallRequest, id: UInt64, _ handler: any GrainCallHandler)
         -> @Sendable () -> Void
     {
-        let task = hub.tasks.begin { _ in
+        // A whole batch waits for the read of a turn, so a read does not wait for the other calls of its tenant.
+        let task = hub.tasks.begin(for: request.kind == .read ? nil : request.capacityHolder) { _ in
             let result: Result<GrainCallReply, OrchestraError>
             do throws(OrchestraError) {
                 result = .success(try await handler.handle(request))

@@ -290,6 +290,36 @@ import Testing
         }
     }
 
+    @Test func aCallOvertakesTheCallsOfABusyTenant() async throws {
+        let crowd = Gate()
+        let latecomer = Gate()
+        let finishedCount = Atomic<UInt64>(0)
+        let handler = ScriptedHandler { request async throws(OrchestraError) in
+            switch request.grain.key {
+            case "~evil~a": await crowd.pass()
+            case "~acme~a": await latecomer.pass()
+            default:
+                // One job wakes all the calls, as a commit does.
+                crowd.open()
+                latecomer.open()
+            }
+            return GrainCallReply(version: finishedCount.add(1, ordering: .relaxed).newValue, payload: [])
+        }
+        try await withServer(handler) { _, port in
+            try await withClient(port) { client in
+                let calls = (0..<500).map { _ in Task { try await client.handle(request(key: "~evil~a")) } }
+                let last = Task { try await client.handle(request(key: "~acme~a")) }
+                try await eventually("all calls are waiting") {
+                    crowd.waiting.load(ordering: .relaxed) == 500 && latecomer.waiting.load(ordering: .relaxed) == 1
+                }
+                _ = try await client.handle(request(key: "wake"))
+                let place = try await last.value.version
+                #expect(place < 20)
+                for call in calls { _ = try await call.value }
+            }
+        }
+    }
+
     @Test func oversizedCallFailsWithoutClosingConnection() async throws {
         var limits = TransportLimits()
         limits.maximumFrameLength = 10_000
