@@ -40,7 +40,6 @@ enum BatchTask: Codable, Sendable {
             let page = try await BatchTask.pageQueues.run(for: tenant) {
                 try await sweep.apply(after: cursor, requestID: requestID, cluster)
             }
-            guard let page else { throw CancellationError() }
             outcome.report = page.report
             outcome.next = page.next
         case .deleteOwnGrains(let name):

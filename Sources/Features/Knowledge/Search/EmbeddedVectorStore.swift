@@ -91,7 +91,6 @@ public struct EmbeddedVectorStore: VectorStore {
         let segments = try await loadQueues.run(for: tenant) {
             try await loadSegments(of: buckets, in: collection, sizeLimit: tenant == .none ? .max : cache.capacity)
         }
-        guard let segments else { throw CancellationError() }
         return segments.search(query)
     }
 

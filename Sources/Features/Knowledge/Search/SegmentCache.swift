@@ -50,8 +50,7 @@ final class SegmentCache: Sendable {
             // Concurrent searches share this task, so cancelling one search must not cancel the load.
             let tenant = Tenant(owning: key)
             let task = Task(executorPreference: TenantExecutor.ifNeeded(for: tenant)) { [buildQueues] in
-                guard let segment = try await buildQueues.run(for: tenant, load) else { throw CancellationError() }
-                return segment
+                try await buildQueues.run(for: tenant, load)
             }
             let entry = Entry(revision: revision, loading: task, lastUse: state.uses)
             state.size -= state.entries.updateValue(entry, forKey: key)?.size ?? 0

@@ -30,8 +30,6 @@ struct RequestBodies: Sendable {
     let requestLimiter: ConcurrencyLimiter
     /// A request without a body is cheap to send but can load much data, so only some of each tenant's run at a time.
     private let tenantQueues = TenantQueues(concurrency: 256)
-    /// Keeps one user from taking all places of the tenant.
-    private let userQueues = TenantQueues(concurrency: 128)
 
     init(_ limits: GatewayLimits) {
         self.limits = limits
@@ -129,12 +127,7 @@ struct RequestBodies: Sendable {
     /// Runs a short operation without a body like ``admit(_:_:)``, when it is its turn among those of its tenant.
     func admitInTurn<Result>(_ context: Routes.Context, _ work: () async throws -> Result) async throws -> Result {
         try await admit(context) {
-            let tenant = context.caller.homeTenant
-            let result = try await userQueues.run(for: tenant, user: context.holder.name) {
-                try await tenantQueues.run(for: tenant, work)
-            }
-            guard case let result?? = result else { throw CancellationError() }
-            return result
+            try await tenantQueues.run(for: context.caller.homeTenant, user: context.holder.name, work)
         }
     }
 

@@ -191,7 +191,9 @@ final class DurableGrainCalls: PartitionComponent {
             }
         }
         let result: Result<Void, KafkaError>? =
-            if let tenant = query.queuingTenant { await context.queryQueues.run(for: tenant, attempt) } else {
+            if let tenant = query.queuingTenant {
+                await context.queryQueues.runUnlessCancelled(for: tenant, attempt)
+            } else {
                 await attempt()
             }
         switch result {

@@ -8,7 +8,9 @@ extension PartitionComponent {
         _ query: GrainCallRequest, evaluate: @Sendable () async -> Answer
     ) async throws(OrchestraError) -> Answer {
         guard let tenant = query.queuingTenant else { return await executor.offload(evaluate) }
-        let answer = await context.queryQueues.run(for: tenant) { await executor.offload(for: tenant, evaluate) }
+        let answer = await context.queryQueues.runUnlessCancelled(for: tenant) {
+            await executor.offload(for: tenant, evaluate)
+        }
         guard let answer else { throw .late(query) }
         return answer
     }

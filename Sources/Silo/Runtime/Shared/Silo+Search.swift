@@ -20,15 +20,16 @@ extension Silo {
             nothing.isComplete = true
             return GrainCallReply(version: 0, payload: try MessageCoding.encode(nothing))
         }
-        let deadline = ContinuousClock.now + min(request.timeLeft, .seconds(86_400))
-        let found = try await withTimeout(request.timeLeft) { () throws(OrchestraError) -> FoundGrains? in
+        let timeout = min(request.timeLeft, .seconds(86_400))
+        let deadline = ContinuousClock.now + timeout
+        let found = try await withTimeout(timeout) { () throws(OrchestraError) -> FoundGrains? in
             guard wanted.isEverywhere else {
-                return try await self.search(
+                return try await self.searchSilos(
                     wanted, for: request.caller, until: deadline, partitions: partitions, otherSilos: [])
             }
-            return try await self.clusterSearchQueues.run(for: request.caller.homeTenant) {
+            return try await self.clusterSearchQueues.runUnlessCancelled(for: request.caller.homeTenant) {
                 () throws(OrchestraError) in
-                try await self.search(
+                try await self.searchSilos(
                     wanted, for: request.caller, until: deadline, partitions: partitions,
                     otherSilos: partitions.otherSilos)
             }
@@ -42,7 +43,7 @@ extension Silo {
     }
 
     /// Searches this silo and the given other silos, and merges the results.
-    private nonisolated func search(
+    private nonisolated func searchSilos(
         _ wanted: GrainSearch, for caller: Caller, until deadline: ContinuousClock.Instant,
         partitions: SiloPartitions, otherSilos: [String]
     ) async throws(OrchestraError) -> FoundGrains {
@@ -54,10 +55,10 @@ extension Silo {
         forwarded.caller = caller
         let query = forwarded
         async let remoteAnswers = answers(to: query, from: otherSilos)
-        let localAnswer = await searchQueues.run(for: caller.homeTenant) {
+        let localAnswer = await searchQueues.runUnlessCancelled(for: caller.homeTenant) {
             // Run on the partitions' executor. Otherwise each queried grain would cost two thread switches.
             await withTaskExecutorPreference(executor.forTasks) {
-                await search(wanted, partitions, for: caller, timeout: timeout)
+                await searchPartitions(wanted, partitions, for: caller, timeout: timeout)
             }
         }
         var found = FoundGrains()
@@ -82,7 +83,8 @@ extension Silo {
         }
     }
 
-    private nonisolated func search(
+    /// Searches the partitions that this silo serves.
+    private nonisolated func searchPartitions(
         _ wanted: GrainSearch, _ partitions: SiloPartitions, for caller: Caller, timeout timeLeft: Duration
     ) async -> FoundGrains {
         var places: [GrainSearch.Place] = []

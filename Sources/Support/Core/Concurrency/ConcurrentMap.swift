@@ -25,9 +25,6 @@ extension Array where Element: Sendable {
         for tenant: Tenant, _ call: @escaping @Sendable (Element) async throws -> Output
     ) async throws -> [Output] {
         guard count > 1 else { return try await concurrentMap(call) }
-        guard let outputs = try await fanOutQueues.run(for: tenant, { try await concurrentMap(call) }) else {
-            throw CancellationError()
-        }
-        return outputs
+        return try await fanOutQueues.run(for: tenant) { try await concurrentMap(call) }
     }
 }

@@ -23,14 +23,34 @@ package final class TenantQueues: Sendable {
         self.concurrency = concurrency
     }
 
-    /// Runs an operation when it is its turn. Returns `nil` if the task is cancelled before that.
+    /// Runs an operation when it is its turn.
     ///
-    /// - Parameter user: A user who has a separate queue within the tenant. By default, all users share one.
-    package func run<Value, Failure>(
-        for tenant: Tenant, user: String? = nil, _ operation: () async throws(Failure) -> Value
+    /// - Parameter user: The user who asks for the operation. One user takes at most half of the tenant's places.
+    /// - Throws: `CancellationError` if the task is cancelled while it waits, and the errors of the operation.
+    package func run<Value>(
+        for tenant: Tenant, user: String? = nil, _ operation: () async throws -> Value
+    ) async throws -> Value {
+        let result: Value? =
+            if let user {
+                try await run(in: Owner(tenant: tenant, user: user)) { try await run(for: tenant, operation) }
+            } else {
+                try await runUnlessCancelled(for: tenant, operation)
+            }
+        guard let result else { throw CancellationError() }
+        return result
+    }
+
+    /// Runs an operation when it is its turn. Returns `nil` if the task is cancelled while it waits.
+    package func runUnlessCancelled<Value, Failure>(
+        for tenant: Tenant, _ operation: () async throws(Failure) -> Value
     ) async throws(Failure) -> Value? {
-        guard tenant != .none else { return try await operation() }
-        let owner = Owner(tenant: tenant, user: user)
+        try await run(in: Owner(tenant: tenant), operation)
+    }
+
+    private func run<Value, Failure>(
+        in owner: Owner, _ operation: () async throws(Failure) -> Value
+    ) async throws(Failure) -> Value? {
+        guard owner.tenant != .none else { return try await operation() }
         if let turn = join(owner), await !turn.value(ifCancelled: false) { return nil }
         defer { leave(owner) }
         return try await operation()
@@ -38,8 +58,9 @@ package final class TenantQueues: Sendable {
 
     /// Returns the turn to wait for, or `nil` if the operation can start at once.
     private func join(_ owner: Owner) -> OneShot<Bool>? {
-        queues.withLock { queues in
-            guard queues[owner, default: Queue()].runningCount >= concurrency else {
+        let limit = owner.user == nil ? concurrency : max(1, concurrency / 2)
+        return queues.withLock { queues in
+            guard queues[owner, default: Queue()].runningCount >= limit else {
                 queues[owner, default: Queue()].runningCount += 1
                 return nil
             }

@@ -9,21 +9,40 @@ import Testing
         let hasStarted = OneShot<Void>()
         let mayEnd = OneShot<Void>()
         let first = Task {
-            await queues.run(for: busy) {
+            await queues.runUnlessCancelled(for: busy) {
                 hasStarted.resolve(())
                 await mayEnd.value()
             }
         }
         await hasStarted.value()
 
-        let cancelled = Task { await queues.run(for: busy) { "ran" } }
+        let cancelled = Task { await queues.runUnlessCancelled(for: busy) { "ran" } }
         cancelled.cancel()
         #expect(await cancelled.value == nil)
-        #expect(await queues.run(for: try #require(Tenant("other"))) { "ran" } == "ran")
+        #expect(await queues.runUnlessCancelled(for: try #require(Tenant("other"))) { "ran" } == "ran")
 
-        async let next = queues.run(for: busy) { "ran" }
+        async let next = queues.runUnlessCancelled(for: busy) { "ran" }
         mayEnd.resolve(())
         #expect(await next == "ran")
         _ = await first.value
+    }
+
+    @Test func aUserLeavesHalfOfThePlacesToOtherUsers() async throws {
+        let queues = TenantQueues(concurrency: 2)
+        let tenant = try #require(Tenant("acme"))
+        let hasStarted = OneShot<Void>()
+        let mayEnd = OneShot<Void>()
+        async let first: Void = queues.run(for: tenant, user: "mallory") {
+            hasStarted.resolve(())
+            await mayEnd.value()
+        }
+        await hasStarted.value()
+
+        let second = Task { try await queues.run(for: tenant, user: "mallory") { "ran" } }
+        second.cancel()
+        await #expect(throws: CancellationError.self) { try await second.value }
+        #expect(try await queues.run(for: tenant, user: "ada") { "ran" } == "ran")
+        mayEnd.resolve(())
+        try await first
     }
 }
