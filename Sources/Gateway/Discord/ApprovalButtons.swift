@@ -210,12 +210,12 @@ extension ApprovalPrompt.Request {
     }
 
     /// The message's content, and whether it shows the whole request. Only a complete request can be approved.
-    fileprivate var rendered: (content: String, isComplete: Bool) {
+    var rendered: (content: String, isComplete: Bool) {
         func content(_ title: String, _ details: String) -> String {
             // A zero-width space keeps the text from ending the code block.
             let cause = error.map { "Error: \(String($0.unicodeScalars.prefix(400)))" } ?? ""
-            let text = [title, details, cause].filter { !$0.isEmpty }.joined(separator: "\n\n").replacing(
-                "`", with: "`\u{200B}")
+            let text = [title, details, cause].filter { !$0.isEmpty }.joined(separator: "\n\n")
+                .replacing("`", with: "`\u{200B}").escapingDirectionControls
             let heading =
                 error == nil ? "**Approval requested** from" : "**Outcome unknown.** An answer is requested from"
             let time = "<t:\(deadline.millisecondsSinceEpoch / 1_000):f>"
@@ -230,6 +230,15 @@ extension ApprovalPrompt.Request {
 }
 
 extension String {
+    /// The text with escapes such as `\u202e` for the invisible characters that could make 100 look like 001.
+    fileprivate var escapingDirectionControls: String {
+        unicodeScalars.map { scalar in
+            guard scalar.properties.isBidiControl else { return String(scalar) }
+            let digits = String(scalar.value, radix: 16)
+            return "\\u" + String(repeating: "0", count: 4 - digits.count) + digits
+        }.joined()
+    }
+
     /// The start of the text as inline code, in which Discord applies no formatting.
     var asCode: String { "`\(String(unicodeScalars.filter { $0 != "`" && $0 != "\n" }.prefix(110)))`" }
 }

@@ -72,6 +72,16 @@ function resolutionControls(request, submit) {
   };
 }
 
+/// Warns of invisible characters that reorder a request's text, which could make 100 look like 001.
+function directionWarning({title, details}) {
+  const text = `${title}\n${details}`;
+  const escaped = text.replace(/\p{Bidi_Control}/gu, control => `\\u${control.charCodeAt(0).toString(16).padStart(4, '0')}`);
+  return escaped !== text && [
+    h('p', {class: 'failed', role: 'alert'}, 'This request contains invisible characters that can change the order of its text. Its actual text is:'),
+    h('pre', {tabindex: 0}, escaped),
+  ];
+}
+
 /// Creates the form that answers a request. If it was already decided, the error names the approver.
 export function approvalForm(request, after) {
   const note = withDraft(h('input', {placeholder: 'Optional note', 'aria-label': 'Note', 'data-key': `note ${request.id}`}));
@@ -83,7 +93,7 @@ export function approvalForm(request, after) {
   const {details, buttons} = (request.kind === 'unknownOutcome' ? resolutionControls : approvalControls)(request, submit);
   return h('div', {class: 'stack approval'}, h('p', {}, h('strong', {}, request.title)),
     facts({Requester: request.requester ?? 'anonymous', Contributors: request.contributors.join(', '), Approvers: request.approvers || 'anyone', Requested: ago(request.since), Expires: ago(request.deadline)}),
-    pastDecisions(request.pastDecisions), details, h('div', {class: 'row'}, buttons, note));
+    pastDecisions(request.pastDecisions), directionWarning(request), details, h('div', {class: 'row'}, buttons, note));
 }
 
 /// Creates the section with the last messages before a tool call. It loads them when it is first opened.

@@ -46,10 +46,16 @@ extension Duration {
 }
 
 extension String {
-    /// The string with every control character except tab and newline replaced by U+FFFD.
+    /// The string with every control character except tab and newline replaced by U+FFFD. This includes the invisible
+    /// characters that reorder text, which could mislead an approver.
     var withoutControlCharacters: String {
         func isControl(_ scalar: Unicode.Scalar) -> Bool {
-            scalar.properties.generalCategory == .control && !["\n", "\t"].contains(scalar)
+            switch scalar {
+            case "\n", "\t": false
+            // These are the embeddings, overrides and isolates. Right-to-left text needs the simpler marks.
+            case "\u{202A}"..."\u{202E}", "\u{2066}"..."\u{2069}": true
+            default: scalar.properties.generalCategory == .control
+            }
         }
         guard unicodeScalars.contains(where: isControl) else { return self }
         var text = String.UnicodeScalarView()

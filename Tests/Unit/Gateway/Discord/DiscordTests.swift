@@ -56,6 +56,10 @@ import Testing
         #expect(request(details: long, error: "Timed out.").buttons.isEmpty)
     }
 
+    @Test func requestShowsCharactersThatReorderItsText() {
+        #expect(request(details: "Pay \u{202E}900", error: nil).rendered.content.contains(#"Pay \u202e900"#))
+    }
+
     @Test func messageWithoutAnswersHasTheKeyByWhichItIsFound() {
         let request = request(details: String(repeating: "x", count: 2_000), error: "Timed out.")
         let components = request.components(key: "0a1b")

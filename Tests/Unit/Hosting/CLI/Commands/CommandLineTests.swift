@@ -95,6 +95,7 @@ import Testing
     /// IDs and model output can contain any character.
     @Test func replacesControlCharactersInOutput() {
         #expect("a\u{1B}[2Jb\tc\n".withoutControlCharacters == "a\u{FFFD}[2Jb\tc\n")
+        #expect("pay \u{202E}900".withoutControlCharacters == "pay \u{FFFD}900")
         #expect(TextTable(header: ["ID"], rows: [["x\ny\u{7}"]]).lines == ["ID", "x y\u{FFFD}"])
     }
 
