@@ -9,8 +9,10 @@ final class SegmentCache: Sendable {
         var loading: Task<SearchSegment, any Error>
         /// The result of `loading`, once it has succeeded.
         var segment: SearchSegment?
-        var size = 0
         var lastUse: Int
+
+        /// The estimated memory of the entry in bytes, which is 0 while it is loading.
+        var size: Int { segment.map { $0.size + 1_000 } ?? 0 }
     }
 
     private struct State {
@@ -58,11 +60,11 @@ final class SegmentCache: Sendable {
         }
         let result = await loading.result
         state.withLock { state in
-            guard let entry = state.entries[key], entry.loading == loading, entry.size == 0 else { return }
+            guard var entry = state.entries[key], entry.loading == loading, entry.segment == nil else { return }
             guard case .success(let segment) = result else { return state.entries[key] = nil }
-            state.entries[key]?.segment = segment
-            state.entries[key]?.size = segment.size + 1_000
-            state.size += segment.size + 1_000
+            entry.segment = segment
+            state.entries[key] = entry
+            state.size += entry.size
             guard state.size > capacity else { return }
             // Evict a tenth at once, so that sorting is rare.
             for (key, entry) in state.entries.sorted(by: { $0.value.lastUse < $1.value.lastUse })

@@ -109,10 +109,15 @@ struct WorkflowAccess: Sendable {
     ///
     /// Unlike the sender of a message, that user has not written the text that the work follows.
     func identity(takenOverBy user: Caller) throws(OrchestraError) -> Caller {
+        try hasAuthors(besides: user, ownerID: ownerID) ? user.changing { $0.hasForeignInput = true } : user
+    }
+
+    /// Returns whether anyone but a user has written text of the work. It is `false` for a trusted caller.
+    private func hasAuthors(besides user: Caller, ownerID: String?) throws(OrchestraError) -> Bool {
+        guard user.isRestricted else { return false }
         // A key and a token with the same name are one requester, but they have separate memories.
-        let hasOtherOwner = ownerID != nil && ownerID != user.ownerID
-        let hasOtherAuthors = try owner().requesters.contains { $0 != user.requesterID } || hasOtherOwner
-        return hasOtherAuthors && user.isRestricted ? user.changing { $0.hasForeignInput = true } : user
+        if let ownerID, ownerID != user.ownerID { return true }
+        return try owner().requesters.contains { $0 != user.requesterID }
     }
 
     /// Makes a user who resumes the workflow its owner, with the rights of their current credential. The earlier owner
@@ -144,9 +149,7 @@ struct WorkflowAccess: Sendable {
     ///
     /// - Parameter originalOwnerID: The owner of the workflow that was forked, if it has one.
     mutating func recordFork(ofWorkOf originalOwnerID: String?) throws(OrchestraError) {
-        var original = self
-        original.ownerID = originalOwnerID
-        if try original.identity(takenOverBy: owner()).fields.hasForeignInput { try markForeignInput() }
+        if try hasAuthors(besides: owner(), ownerID: originalOwnerID) { try markForeignInput() }
     }
 
     /// Marks the identity of all later steps if another user's text is about to reach the function.
