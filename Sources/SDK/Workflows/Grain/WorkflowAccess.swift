@@ -109,7 +109,10 @@ struct WorkflowAccess: Sendable {
     ///
     /// Unlike the sender of a message, that user has not written the text that the work follows.
     func identity(takenOverBy user: Caller) throws(OrchestraError) -> Caller {
-        try hasAuthors(besides: user, ownerID: ownerID) ? user.changing { $0.hasForeignInput = true } : user
+        let isMarked = try identity().fields.hasForeignInput
+        let hasOtherAuthors = try hasAuthors(besides: user, ownerID: ownerID)
+        guard user.isRestricted, isMarked || hasOtherAuthors else { return user }
+        return user.changing { $0.hasForeignInput = true }
     }
 
     /// Returns whether anyone but a user has written text of the work. It is `false` for a trusted caller.
