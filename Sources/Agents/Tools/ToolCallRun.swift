@@ -249,7 +249,9 @@ struct ToolCallRun {
     /// Asks the group that last approved the call, or else the operators, what became of the call with the given
     /// arguments.
     private func requestResolution(of arguments: String, error: String, step: String) async throws -> Approval {
-        let requirement = approvals.last { $0.rule != .requesterOnly }
+        // A retry runs under all approvals, so the requester may answer only if none of them excludes the requester.
+        let requirement =
+            approvals.last { $0.rule == .requesterMayReject } ?? approvals.last { $0.rule == .requesterMayApprove }
         let content = ApprovalContent(
             title: "It is unknown whether this was done: \(call.name).", details: arguments,
             unknownOutcome: error.truncated(toBytes: 2_000))

@@ -66,6 +66,22 @@ import Testing
         #expect(try await history.next().map(\.name) == ["outcome of pay 1"])
     }
 
+    @Test func aStrictApprovalGovernsTheOutcomeEvenIfALenientOneFollows() async throws {
+        var history = try payment()
+        var step = "pay 1"
+        for (group, rule) in [("finance", ApprovalRule.requesterMayReject), ("team", .requesterMayApprove)] {
+            let requirement = ApprovalRequirement(approvers: group, timeout: .hours(1), onTimeout: .reject, rule: rule)
+            let reply = ToolTask.Reply.needsApproval(
+                approval: PendingApproval(requirement: requirement, arguments: "{}"))
+            history.ask(step, input: "{}", result: .success(try Payload(reply).text))
+            step += ", again"
+            let request = try #require(await history.next().first)
+            history.add(request, .success(try Payload(Approval(isApproved: true)).text))
+        }
+        history.ask(step, input: "{}", result: .success(#"{"unknown":{"run":"first","error":"Lost."}}"#))
+        #expect(try await history.next().map(\.target) == ["finance"])
+    }
+
     @Test func theOperatorIsAskedUntilTheOutcomeIsKnown() async throws {
         var history = try payment()
         history.ask("pay 1", input: "{}", result: .success(#"{"unknown":{"run":"first","error":"Lost."}}"#))
