@@ -23,13 +23,6 @@ class TestBursts(ChannelCase):
         mallory.finish(ids[-1])
         return mallory
 
-    def begin_request(self, user, line, body=""):
-        """Sends a request, and returns its connection without waiting for the response."""
-        connection = self.connect_tcp()
-        headers = f"Host: localhost\r\nAuthorization: Bearer {user.key}\r\nContent-Type: application/json"
-        connection.sendall(f"{line} HTTP/1.1\r\n{headers}\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
-        return connection
-
     def test_a_burst_of_lists_delays_only_its_own_tenant(self):
         mallory, ada = self.create_administrator(1_000), self.user("ada", tenant="other")
         for _ in range(500):

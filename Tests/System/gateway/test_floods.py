@@ -29,13 +29,6 @@ def close_code(connection):
 
 
 class TestFloods(ChannelCase):
-    def begin_request(self, user, line, **headers):
-        connection = self.connect_tcp()
-        headers = {"Host": "localhost", "Authorization": f"Bearer {user.key}", **headers}
-        lines = [f"{line} HTTP/1.1", *(f"{name.replace('_', '-')}: {value}" for name, value in headers.items())]
-        connection.sendall("\r\n".join([*lines, "", ""]).encode())
-        return connection
-
     def open_raw_socket(self, user):
         connection = self.begin_request(
             user,

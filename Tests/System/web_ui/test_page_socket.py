@@ -254,7 +254,7 @@ class TestPageSocket(BrowserCase):
     def test_an_approver_is_warned_of_characters_that_reorder_text(self):
         self.user.start("ask-approval", {"details": "Pay \u202e900"})
         request = self.open("inbox").locator(".approval")
-        expect(request.get_by_role("alert")).to_contain_text("invisible characters")
+        expect(request.get_by_text("This request contains invisible characters")).to_be_visible()
         expect(request.locator("pre")).to_contain_text(r"Pay \u202e900")
 
     def test_the_latest_notifications_resume_and_are_marked_as_read(self):
