@@ -177,8 +177,14 @@ struct SessionGrain: ErasableGrain, Codable {
             session.identities = others + (set.isLinked ? [set.identity] : [])
             return NoReply()
         }
-        Query(Read.self) { session, _ in session }
-        Query(ReadSubscription.self) { session, read in session.subscriptions.first { $0.id == read.id } }
+        Query(Read.self) { session, _, context in
+            var shown = session
+            shown.subscriptions = session.subscriptions.map { $0.shown(to: context.caller) }
+            return shown
+        }
+        Query(ReadSubscription.self) { session, read, context in
+            session.subscriptions.first { $0.id == read.id }?.shown(to: context.caller)
+        }
         Query(ReadInbox.self) { session, read in
             guard read.waitsAfter != session.inbox.last else { throw QueryNotReady() }
             return session.inbox

@@ -20,6 +20,16 @@ package struct Subscription: Codable, Sendable {
         disabledReason ?? (grant.hasExpired(at: now) ? "The subscription has expired." : nil)
     }
 
+    /// Returns the subscription as a caller may see it.
+    ///
+    /// Whoever knows a webhook's URL can often read what it has received, so the URL needs the subscriber's rights.
+    func shown(to caller: Caller) -> Subscription {
+        guard caller.authority == .user, !Subscriber(caller).covers(subscriber) else { return self }
+        var shown = self
+        shown.webhook = webhook?.redacted
+        return shown
+    }
+
     /// Checks that a renewal does not lend one user's rights to a URL that another user has chosen.
     ///
     /// - Throws: ``OrchestraError`` with `forbidden` if the subscription is another user's webhook.

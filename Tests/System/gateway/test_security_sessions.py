@@ -1,6 +1,7 @@
 """Attacks sessions, subscriptions, deliveries and WebSockets as other tenants, other users and narrower keys."""
 
 import json
+import urllib.parse
 
 import pytest
 from channels import DECIDE, READ, RUN, ChannelCase, is_answer, quote, topics
@@ -196,6 +197,16 @@ class TestSessionAttack(ChannelCase):
         # The member's URL would receive what only the lead may read, even after the member has left.
         path = f"subscriptions/{subscription['id']}/renew"
         assert [user.group("lead").send("POST", path)[0] for user in (lead, member)] == [403, 200]
+
+    def test_a_member_does_not_see_the_url_of_a_broader_webhook(self):
+        lead, member = self.user("lead", READ, ["lead"]), self.user("member", groups=["lead"])
+        url = self.receiver.hook().url
+        lead.group("lead").subscribe("approval.*", url=url)
+        # Whoever knows a URL can often post to the receiver, or read what it has received.
+        assert url in str(lead.group("lead").call("GET", "subscriptions"))
+        shown = str(member.group("lead").call("GET", "subscriptions"))
+        assert url not in shown
+        assert urllib.parse.urljoin(url, "/") in shown
 
     @pytest.mark.parametrize("action", ["renew", "rotate-secret"])
     def test_member_cannot_take_over_a_broader_subscription_of_the_group(self, action):

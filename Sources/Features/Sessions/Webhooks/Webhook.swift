@@ -17,6 +17,14 @@ package struct Webhook: Codable, Sendable {
 
     init(url: String) { self.url = url }
 
+    /// The webhook without its secrets, and with only the scheme, the host and the port of its URL.
+    var redacted: Webhook {
+        let origin = url.prefixMatch(of: /https?:\/\/[^\/?]+/)?.output ?? ""
+        var redacted = Webhook(url: "\(origin)/…")
+        redacted.secret = ""
+        return redacted
+    }
+
     /// Replaces the secret. All earlier secrets expire after `overlap` at the latest.
     mutating func rotate(to new: String, overlap: Duration, now: Timestamp) {
         let earlier = [RetiredSecret(secret: secret, expiresAt: now + overlap)] + retired
