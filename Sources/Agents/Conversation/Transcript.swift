@@ -72,15 +72,16 @@ extension OrchestraClient {
     ) async throws(OrchestraError) -> [ConversationEntry] {
         let workflow = try countingLargeReplies().grain(WorkflowGrain.self, key: id)
         let run = TranscriptCache.Run(workflow: workflow.id, id: cache?.run ?? "")
-        var found = Array(cache?.transcripts.entries(of: run).prefix(count) ?? [])
+        var prefix = cache?.transcripts.prefix(of: run) ?? TranscriptCache.Prefix()
         var version: UInt64?
-        while found.count < count {
-            let (page, present) = try await workflow.elements(
-                of: ConversationEntry.list, from: found.count, limit: count - found.count, newerThan: version)
-            found += page.elements
-            version = page.elements.isEmpty ? present : nil
+        while case let first = prefix.entries.count, first < count {
+            let reply = try await workflow.encodedPage(
+                ofList: ConversationEntry.list.name, from: first, limit: count - first, newerThan: version)
+            try prefix.append(page: reply.payload)
+            version = prefix.entries.count == first ? reply.version : nil
         }
-        cache?.transcripts.store(found, of: run)
+        cache?.transcripts.store(prefix, of: run)
+        var found = Array(prefix.entries.prefix(count))
         for case .reset(let discarded) in found {
             for index in discarded.clamped(to: found.indices) { found[index] = .discarded(found[index].original) }
         }

@@ -1,5 +1,5 @@
 import OrchestraCore
-import OrchestraModels
+import OrchestraGrains
 import Synchronization
 
 /// The transcripts that a worker has read, so that it fetches and decodes only the new entries of a conversation.
@@ -12,9 +12,22 @@ final class TranscriptCache: Sendable {
         var id: String
     }
 
+    /// The first entries of a transcript.
+    struct Prefix {
+        private(set) var entries: [ConversationEntry] = []
+        /// The approximate memory of the entries in bytes. It derives from their JSON, so it covers every field.
+        private(set) var size = 0
+
+        /// Appends the entries of a page that a silo has sent.
+        mutating func append(page reply: Bytes) throws(OrchestraError) {
+            entries += try MessageCoding.decodeReply(ListPage<ConversationEntry>.self, to: "a transcript", from: reply)
+                .elements
+            size += reply.withUnsafeBytes(JSONMeasurement.decodedSize(of:))
+        }
+    }
+
     private struct Item {
-        var entries: [ConversationEntry]
-        var bytes: Int
+        var prefix: Prefix
         var lastUse: Int
     }
 
@@ -30,29 +43,23 @@ final class TranscriptCache: Sendable {
     /// Creates a cache that holds about `capacity` bytes.
     init(capacity: Int = 128 << 20) { self.capacity = capacity }
 
-    /// Returns the cached entries of a run, which may be none.
-    func entries(of run: Run) -> [ConversationEntry] { state.withLock { $0.items[run]?.entries ?? [] } }
+    /// Returns the cached start of a run's transcript, which may be empty.
+    func prefix(of run: Run) -> Prefix { state.withLock { $0.items[run]?.prefix ?? Prefix() } }
 
-    /// Stores the entries of a run, and evicts the least recently used transcripts if the cache is full.
-    func store(_ entries: [ConversationEntry], of run: Run) {
+    /// Stores the start of a run's transcript, and evicts the least recently used transcripts if the cache is full.
+    func store(_ prefix: Prefix, of run: Run) {
         state.withLock { state in
             state.uses += 1
-            var item = state.items[run] ?? Item(entries: [], bytes: 0, lastUse: 0)
-            // The constant covers the entry's other fields.
-            let added = entries.dropFirst(item.entries.count).reduce(0) {
-                $0 + ($1.body?.message.promptBytes ?? 0) + 500
-            }
-            if entries.count > item.entries.count { item.entries = entries }
-            item.bytes = item.bytes + added
-            item.lastUse = state.uses
-            state.items[run] = item
-            state.bytes += added
+            let known = state.items[run]?.prefix
+            let longer = known.flatMap { $0.entries.count > prefix.entries.count ? $0 : nil } ?? prefix
+            state.items[run] = Item(prefix: longer, lastUse: state.uses)
+            state.bytes += longer.size - (known?.size ?? 0)
             guard state.bytes > capacity else { return }
             // Evict a quarter at once, so that sorting is rare.
             for (run, item) in state.items.sorted(by: { $0.value.lastUse < $1.value.lastUse })
             where state.bytes > capacity / 4 * 3 {
                 state.items[run] = nil
-                state.bytes -= item.bytes
+                state.bytes -= item.prefix.size
             }
         }
     }

@@ -152,15 +152,23 @@ extension GrainReference {
         of list: DurableList<Element>, from first: Int = 0, limit: Int = 100, timeout: Duration = .seconds(10),
         newerThan: UInt64? = nil
     ) async throws(OrchestraError) -> (page: ListPage<Element>, version: UInt64) {
-        let query = ReadElements(list: list.name, first: first, limit: limit)
-        let reply = try await handler.handle(
-            GrainCallRequest(
-                requestID: "query", grain: id, kind: .query, method: ReadElements.name,
-                payload: try MessageCoding.encode(query), timeLeft: timeout, newerThan: newerThan))
+        let reply = try await encodedPage(
+            ofList: list.name, from: first, limit: limit, timeout: timeout, newerThan: newerThan)
         return (
             try MessageCoding.decodeReply(ListPage<Element>.self, to: "elements of \(list.name)", from: reply.payload),
             reply.version
         )
+    }
+
+    /// Reads a page like ``elements(of:from:limit:timeout:newerThan:)``, and returns the JSON of its ``ListPage``.
+    package func encodedPage(
+        ofList list: String, from first: Int, limit: Int, timeout: Duration = .seconds(10), newerThan: UInt64?
+    ) async throws(OrchestraError) -> GrainCallReply {
+        let query = ReadElements(list: list, first: first, limit: limit)
+        return try await handler.handle(
+            GrainCallRequest(
+                requestID: "query", grain: id, kind: .query, method: ReadElements.name,
+                payload: try MessageCoding.encode(query), timeLeft: timeout, newerThan: newerThan))
     }
 }
 

@@ -2,17 +2,11 @@ import OrchestraCore
 import OrchestraGrains
 
 extension Payload {
-    /// The approximate memory that each element or member of a decoded value needs, in bytes.
-    private static let elementSize = 64
-
-    /// The approximate size of the value in memory when it has been decoded, in bytes. Many small objects need more
-    /// than ten times as much memory as their text.
+    /// The approximate size of the value in memory when it has been decoded, in bytes.
     var decodedSize: Int {
         guard isJSON else { return text.utf8.count }
         var text = text
-        return text.withUTF8 { bytes in
-            bytes.count + JSONMeasurement(of: UnsafeRawBufferPointer(bytes)).valueCount * Payload.elementSize
-        }
+        return text.withUTF8 { JSONMeasurement.decodedSize(of: UnsafeRawBufferPointer($0)) }
     }
 }
 

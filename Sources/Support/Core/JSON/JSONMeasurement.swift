@@ -26,3 +26,15 @@ package struct JSONMeasurement: Sendable {
         }
     }
 }
+
+extension JSONMeasurement {
+    /// The approximate memory that each element or member of a decoded value needs, in bytes.
+    private static let elementSize = 64
+
+    /// Returns the approximate size in memory of a JSON text's decoded value, in bytes.
+    ///
+    /// Many small objects need more than ten times as much memory as their text.
+    package static func decodedSize(of text: UnsafeRawBufferPointer) -> Int {
+        text.count + JSONMeasurement(of: text).valueCount * elementSize
+    }
+}
