@@ -13,6 +13,11 @@ struct BacklogRecords: Sendable {
         var bytes = 0
         /// The tenant's records before this offset have been processed, or are in `records`.
         var readOffset: Int64
+        /// The shared batches may lack the tenant's records before this offset.
+        var droppedEnd: Int64 = 0
+
+        /// Whether the tenant's next records can only come from Kafka.
+        var awaitsDroppedRecords: Bool { readOffset < droppedEnd }
 
         mutating func append(_ record: ConsumedRecord) {
             records.append(record)
@@ -49,12 +54,25 @@ struct BacklogRecords: Sendable {
     }
 
     /// Returns whether all records before the shared offsets have been processed, and no later ones.
-    func isLevel(with sharedOffsets: [String: Int64]) -> Bool { nextOffsets() == sharedOffsets && oldestTime == nil }
+    func isLevel(with sharedOffsets: [String: Int64]) -> Bool {
+        nextOffsets() == sharedOffsets && oldestTime == nil && !topics.values.contains(where: \.awaitsDroppedRecords)
+    }
 
     /// The time at which the oldest record in memory was written.
     var oldestTime: Timestamp? { topics.values.compactMap(\.records.first?.timestamp).min() }
 
     // MARK: Reading records
+
+    /// Records that the partition has dropped one of the tenant's records from its input buffer.
+    mutating func didDrop(_ record: ConsumedRecord) {
+        guard let index = topics.index(forKey: record.topicPartition.topic) else { return }
+        topics.values[index].droppedEnd = max(topics.values[index].droppedEnd, record.offset + 1)
+    }
+
+    /// Takes the tenant's records from a shared batch, except in the topics in which some may have been dropped.
+    mutating func read(sharedEvents events: [RecordStreamEvent], from start: [String: Int64]) {
+        read(events, from: start.filter { name, _ in topics[name]?.awaitsDroppedRecords == false })
+    }
 
     /// Takes the tenant's records from consecutive events of the input topics.
     ///

@@ -123,7 +123,10 @@ extension Partition {
     mutating func advanceBacklogs(past batch: Batch) {
         switch batch.source {
         case .backlog(let tenant): backlogs.update(tenant) { $0.records.remove(batch.events) }
-        case .shared: backlogs.updateAll { [processedOffsets] in $0.records.read(batch.events, from: processedOffsets) }
+        case .shared:
+            backlogs.updateAll { [processedOffsets] in
+                $0.records.read(sharedEvents: batch.events, from: processedOffsets)
+            }
         }
     }
 
@@ -147,7 +150,7 @@ extension Batch {
 
     /// The tenants whose backlogs could run their inputs in smaller batches.
     var divisibleTenants: Set<Tenant> {
-        let recordTenants = events.compactMap { if case .record(let record) = $0 { record.tenant } else { nil } }
+        let recordTenants = events.compactMap(\.record?.tenant)
         var divisible: Set<Tenant> = []
         for tenants in [recordTenants, calls.map(\.tenant), timers.map(\.tenant)] {
             var seen: Set<Tenant> = []
@@ -160,7 +163,7 @@ extension Batch {
     private func inputs(of tenant: Tenant) -> Batch {
         var part = Batch()
         part.source = .backlog(tenant)
-        part.events = events.filter { if case .record(let record) = $0 { record.tenant == tenant } else { false } }
+        part.events = events.filter { $0.record?.tenant == tenant }
         part.calls = calls.filter { $0.tenant == tenant }
         part.timers = timers.filter { $0.tenant == tenant }
         return part

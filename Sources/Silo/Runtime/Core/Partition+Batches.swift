@@ -31,6 +31,7 @@ extension Partition {
     package mutating func enqueue(_ new: [RecordStreamEvent]) {
         events.append(contentsOf: new)
         eventBytes += new.reduce(0) { $0 + $1.size }
+        if !hasCapacity, !backlogs.isEmpty { dropRecordsOfBacklogs() }
     }
 
     /// Returns the partition's next action.
@@ -88,6 +89,7 @@ extension Partition {
     var mayConsumeRecords: Bool { !isOverBudget && recordsBlockedUntil == nil && obstructedUntil == nil }
 
     private mutating func makeSharedBatch(at now: Now) -> Batch? {
+        openBacklogForFlood(at: now.wall)
         var batch = Batch()
         batch.source = .shared(skipping: backlogs.tenants)
         // While a poison message is suspected, records run one at a time. Calls are not redelivered after a crash, so
@@ -353,6 +355,10 @@ extension Partition {
 }
 
 extension RecordStreamEvent {
+    var record: ConsumedRecord? {
+        if case .record(let record) = self { record } else { nil }
+    }
+
     var topic: String {
         switch self {
         case .record(let record): record.topicPartition.topic

@@ -33,6 +33,7 @@ import Testing
         var expectedTotals: [String: Int] = [:]
         var splitCount = 0
         var backlogReadCount = 0
+        var hasDroppedRecords = false
 
         init(seed: UInt64) throws {
             random = SeededGenerator(seed: seed)
@@ -60,6 +61,9 @@ import Testing
                 let events = read(from: positions)
                 for event in events { positions[event.topic] = event.nextOffset }
                 partition.enqueue(events)
+                if partition.events.compactMap(\.record).contains(where: { $0.value == nil }) {
+                    hasDroppedRecords = true
+                }
             }
             readForBacklogs()
             for tenant in partition.backlogs.runningTenants where !isDisturbed || happens(oneIn: 15) {
@@ -229,5 +233,6 @@ import Testing
         for _ in 0..<1_000 { try simulation.step(isDisturbed: false) }
         try simulation.check()
         #expect(simulation.splitCount > 0 && simulation.backlogReadCount > 0, "the run has used backlogs")
+        #expect(simulation.hasDroppedRecords, "the input buffer has overflowed")
     }
 }
