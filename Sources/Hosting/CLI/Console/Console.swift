@@ -52,9 +52,7 @@ extension String {
         func isControl(_ scalar: Unicode.Scalar) -> Bool {
             switch scalar {
             case "\n", "\t": false
-            // These are the embeddings, overrides and isolates. Right-to-left text needs the simpler marks.
-            case "\u{202A}"..."\u{202E}", "\u{2066}"..."\u{2069}": true
-            default: scalar.properties.generalCategory == .control
+            default: scalar.properties.generalCategory == .control || scalar.properties.isBidiControl
             }
         }
         guard unicodeScalars.contains(where: isControl) else { return self }

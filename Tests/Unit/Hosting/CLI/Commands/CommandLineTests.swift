@@ -95,7 +95,7 @@ import Testing
     /// IDs and model output can contain any character.
     @Test func replacesControlCharactersInOutput() {
         #expect("a\u{1B}[2Jb\tc\n".withoutControlCharacters == "a\u{FFFD}[2Jb\tc\n")
-        #expect("pay \u{202E}900".withoutControlCharacters == "pay \u{FFFD}900")
+        #expect("\u{202E}9\u{200F}00".withoutControlCharacters == "\u{FFFD}9\u{FFFD}00")
         #expect(TextTable(header: ["ID"], rows: [["x\ny\u{7}"]]).lines == ["ID", "x y\u{FFFD}"])
     }
 
