@@ -26,6 +26,8 @@ package struct GrainLimits: Sendable, Hashable {
     package var maximumBatchRecords = 512
     /// The maximum input size of a batch. A batch may exceed it by one record.
     package var maximumBatchBytes = 4 << 20
+    /// The time for which a partition's input buffer must be full before the tenants that fill it get backlogs.
+    package var floodDetectionTime = Duration.seconds(1)
     /// The number of bytes that one batch loads from the local store for a tenant. It may exceed this by one grain.
     package var maximumTenantLoadBytes = 4 << 20
     /// The number of bytes that one batch writes for a tenant. A single input may exceed it.

@@ -37,6 +37,8 @@ final class BacklogReader: PartitionComponent {
                 // The backlog's offsets may have passed the records of other tenants, for which a query was waiting.
                 PendingReplies(queries: partition.removeReadyQueries(committed: EmptyCollection())).send()
                 host.work.notify()
+                // The stream does not suspend while it has records, and the silo's other work must not wait for them.
+                await Task.yield()
             }
         } catch {
             await source.close()

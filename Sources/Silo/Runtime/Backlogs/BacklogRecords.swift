@@ -13,7 +13,7 @@ struct BacklogRecords: Sendable {
         var bytes = 0
         /// The tenant's records before this offset have been processed, or are in `records`.
         var readOffset: Int64
-        /// The shared batches may lack the tenant's records before this offset.
+        /// The offset after the last record that was dropped from the partition's input buffer.
         var droppedEnd: Int64 = 0
 
         /// Whether the tenant's next records can only come from Kafka.
@@ -54,6 +54,9 @@ struct BacklogRecords: Sendable {
     }
 
     /// Returns whether all records before the shared offsets have been processed, and no later ones.
+    ///
+    /// It is `false` until the shared offsets have passed all dropped records. If the backlog closed earlier, those
+    /// records would be lost.
     func isLevel(with sharedOffsets: [String: Int64]) -> Bool {
         nextOffsets() == sharedOffsets && oldestTime == nil && !topics.values.contains(where: \.awaitsDroppedRecords)
     }

@@ -8,51 +8,57 @@ import OrchestraKafka
 /// The tenant gets a backlog, and its records are then dropped from the input buffer as fast as they are read. The
 /// backlog reads them from Kafka again at its own pace.
 extension Partition {
-    /// The time for which a record can wait in a full input buffer before the partition looks for a flood.
-    private static let maximumInputDelay = Duration.seconds(1)
+    /// The tenants whose records fill more than a quarter of the input buffer.
+    private var floodingTenants: Set<Tenant> {
+        var counts: [Tenant: Int] = [:]
+        var sizes: [Tenant: Int] = [:]
+        for event in events {
+            guard let tenant = event.record?.tenant, tenant != .none else { continue }
+            counts[tenant, default: 0] += 1
+            sizes[tenant, default: 0] += event.size
+        }
+        return Set(counts.filter { 4 * $0.value > limits.maximumBatchRecords }.keys)
+            .union(sizes.filter { 4 * $0.value > limits.maximumBatchBytes }.keys)
+    }
 
-    /// Opens a backlog for a tenant that fills more than half of the input buffer, if the records are late.
+    /// Opens backlogs for the flooding tenants if the input buffer has been full for too long.
     ///
     /// Call this method only between batches, when all records before the shared offsets have been processed.
-    mutating func openBacklogForFlood(at now: Timestamp) {
-        guard !hasCapacity, mayConsumeRecords, !isSuspicious else { return }
-        let records = events.lazy.compactMap(\.record)
-        guard let first = records.first, now.duration(since: first.timestamp) > Partition.maximumInputDelay else {
+    mutating func openBacklogsForFloods(at now: ContinuousClock.Instant) {
+        guard !hasCapacity, mayConsumeRecords, !isSuspicious else {
+            inputFullSince = nil
             return
         }
-        var shares: [Tenant: (count: Int, bytes: Int)] = [:]
-        for record in records {
-            let tenant = record.tenant
-            shares[tenant, default: (0, 0)].count += 1
-            shares[tenant, default: (0, 0)].bytes += RecordStreamEvent.record(record).size
-        }
-        let flooding = shares.filter { tenant, share in
-            tenant != .none && backlogs[tenant] == nil
-                && (2 * share.count > events.count || 2 * share.bytes > max(eventBytes, limits.maximumBatchBytes))
-        }
-        for tenant in flooding.keys.sorted(by: { $0.name < $1.name }) {
+        let start = inputFullSince ?? now
+        inputFullSince = start
+        guard now - start >= limits.floodDetectionTime else { return }
+        for tenant in floodingTenants.sorted(by: { $0.name < $1.name }) where backlogs[tenant] == nil {
             let records = BacklogRecords(of: tenant, at: processedOffsets, limits: limits)
             backlogs.open(TenantBacklog(records, limits: limits))
         }
     }
 
-    /// Makes room in the input buffer by dropping the records that shared batches would skip.
+    /// Makes room in a full input buffer by dropping the records of flooding tenants that have a backlog.
     ///
-    /// The last record of each run stays without its value, so that the shared offsets advance past the run.
-    mutating func dropRecordsOfBacklogs() {
+    /// Of consecutive dropped records in one topic, the last one stays as a placeholder without a value. Shared batches
+    /// skip it like any record of a backlog, and their offsets advance past it.
+    mutating func dropFloods() {
+        guard !hasCapacity, !backlogs.isEmpty else { return }
+        let tenants = floodingTenants.intersection(backlogs.tenants)
+        guard !tenants.isEmpty else { return }
         var kept: Deque<RecordStreamEvent> = []
-        var endsWithRun = false
+        var endsWithPlaceholder = false
         for event in events {
-            guard var record = event.record, case let tenant = record.tenant, backlogs[tenant] != nil else {
+            guard var record = event.record, tenants.contains(record.tenant) else {
                 kept.append(event)
-                endsWithRun = false
+                endsWithPlaceholder = false
                 continue
             }
-            backlogs.update(tenant) { $0.records.didDrop(record) }
-            if endsWithRun, kept.last?.topic == event.topic { kept.removeLast() }
+            backlogs.update(record.tenant) { $0.records.didDrop(record) }
+            if endsWithPlaceholder, kept.last?.topic == event.topic { kept.removeLast() }
             record.value = nil
             kept.append(.record(record))
-            endsWithRun = true
+            endsWithPlaceholder = true
         }
         events = kept
         eventBytes = kept.reduce(0) { $0 + $1.size }

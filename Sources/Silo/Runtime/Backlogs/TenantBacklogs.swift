@@ -17,7 +17,7 @@ import OrchestraKafka
 ///
 /// A tenant also gets a backlog if a batch would load or write too much for it. Its inputs then run in smaller batches.
 /// It gets one too if its turn cannot reach another grain, which the tenant can cause by overloading that grain, or if
-/// its records flood the partition. See ``Partition/openBacklogForFlood(at:)``.
+/// its records flood the partition. See ``Partition/openBacklogsForFloods(at:)``.
 ///
 /// Every commit records the offsets of all backlogs. A record has been processed if it is before the offset of its
 /// tenant's backlog, or, if the tenant has no backlog, before the shared offset. Each record is therefore still

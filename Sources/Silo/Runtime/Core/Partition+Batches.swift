@@ -31,7 +31,7 @@ extension Partition {
     package mutating func enqueue(_ new: [RecordStreamEvent]) {
         events.append(contentsOf: new)
         eventBytes += new.reduce(0) { $0 + $1.size }
-        if !hasCapacity, !backlogs.isEmpty { dropRecordsOfBacklogs() }
+        dropFloods()
     }
 
     /// Returns the partition's next action.
@@ -89,7 +89,7 @@ extension Partition {
     var mayConsumeRecords: Bool { !isOverBudget && recordsBlockedUntil == nil && obstructedUntil == nil }
 
     private mutating func makeSharedBatch(at now: Now) -> Batch? {
-        openBacklogForFlood(at: now.wall)
+        openBacklogsForFloods(at: now.instant)
         var batch = Batch()
         batch.source = .shared(skipping: backlogs.tenants)
         // While a poison message is suspected, records run one at a time. Calls are not redelivered after a crash, so

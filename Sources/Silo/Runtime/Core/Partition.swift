@@ -64,6 +64,8 @@ package struct Partition: Sendable {
     /// The events that were received from the input topics and have not been added to a batch.
     package var events: Deque<RecordStreamEvent> = []
     package var eventBytes = 0
+    /// The instant since which every shared batch has found the input buffer full.
+    var inputFullSince: ContinuousClock.Instant?
     package var inputError: KafkaError?
     /// Whether a batch is in progress.
     package var isRunning = false
@@ -222,6 +224,7 @@ package struct Partition: Sendable {
         isServing = false
         events = []
         eventBytes = 0
+        inputFullSince = nil
         inputError = nil
         pending = []
         committing = []

@@ -269,6 +269,8 @@ actor PartitionRuntime: SiloActor {
                 return host.failInputs(with: error)
             }
             host.work.notify()
+            // A flood's records are dropped at once, so neither the buffer nor the stream would ever suspend this loop.
+            if !partition.backlogs.isEmpty { await Task.yield() }
         }
     }
 

@@ -10,8 +10,9 @@ import Synchronization
 /// executor periodically yields to socket I/O. It also runs high-priority jobs, such as a silo's heartbeats, before
 /// other jobs.
 ///
-/// The jobs of each tenant's calls wait in a queue of their own, and the queues take turns. A tenant with thousands of
-/// calls in progress therefore delays another call by one job per step.
+/// A task that handles a tenant's call prefers that tenant's queue, and the queues take turns. When a commit wakes
+/// thousands of one tenant's queries, the call of another tenant therefore overtakes them. A job that returns from
+/// another thread joins the shared queue, so ``TenantQueues`` must limit such work.
 final class EventLoopExecutor: SerialExecutor, TaskExecutor {
     /// The maximum time to run jobs before yielding.
     private static let timeSlice = TimeAmount.milliseconds(2)
@@ -19,7 +20,7 @@ final class EventLoopExecutor: SerialExecutor, TaskExecutor {
     private static let delay = TimeAmount.microseconds(20)
 
     /// The preferred executor of a task that handles a tenant's call. It adds the task's jobs to the tenant's queue.
-    fileprivate final class TenantShare: TaskExecutor {
+    fileprivate final class TenantTaskExecutor: TaskExecutor {
         let tenant: Capacity.Holder
         private let executor: EventLoopExecutor
 
@@ -28,12 +29,12 @@ final class EventLoopExecutor: SerialExecutor, TaskExecutor {
             self.tenant = tenant
         }
 
-        func enqueue(_ job: consuming ExecutorJob) { executor.enqueue(job, in: self) }
+        func enqueue(_ job: consuming ExecutorJob) { executor.enqueue(job, for: self) }
     }
 
     private struct Job {
         var job: UnownedJob
-        var share: TenantShare?
+        var owner: TenantTaskExecutor?
     }
 
     private struct Queue {
@@ -47,7 +48,7 @@ final class EventLoopExecutor: SerialExecutor, TaskExecutor {
         var isScheduled = false
 
         mutating func append(_ job: Job) {
-            guard let tenant = job.share?.tenant else { return shared.append(job) }
+            guard let tenant = job.owner?.tenant else { return shared.append(job) }
             if byTenant[tenant] == nil { tenants.append(tenant) }
             byTenant[tenant, default: []].append(job)
         }
@@ -74,11 +75,11 @@ final class EventLoopExecutor: SerialExecutor, TaskExecutor {
 
     init(_ eventLoop: any EventLoop) { self.eventLoop = eventLoop }
 
-    func enqueue(_ job: consuming ExecutorJob) { enqueue(job, in: nil) }
+    func enqueue(_ job: consuming ExecutorJob) { enqueue(job, for: nil) }
 
-    private func enqueue(_ job: consuming ExecutorJob, in share: TenantShare?) {
-        let isUrgent = share == nil && job.priority.rawValue >= TaskPriority.high.rawValue
-        let job = Job(job: UnownedJob(job), share: share)
+    private func enqueue(_ job: consuming ExecutorJob, for owner: TenantTaskExecutor?) {
+        let isUrgent = owner == nil && job.priority.rawValue >= TaskPriority.high.rawValue
+        let job = Job(job: UnownedJob(job), owner: owner)
         let isScheduled = queue.withLock { queue in
             if isUrgent { queue.urgent.append(job) } else { queue.append(job) }
             return exchange(&queue.isScheduled, with: true)
@@ -101,7 +102,7 @@ final class EventLoopExecutor: SerialExecutor, TaskExecutor {
         let end = NIODeadline.now() + EventLoopExecutor.timeSlice
         repeat {
             guard let next = nextJob() else { return }
-            let taskExecutor = next.share?.asUnownedTaskExecutor() ?? asUnownedTaskExecutor()
+            let taskExecutor = next.owner?.asUnownedTaskExecutor() ?? asUnownedTaskExecutor()
             watched { next.job.runSynchronously(isolatedTo: asUnownedSerialExecutor(), taskExecutor: taskExecutor) }
         } while .now() < end
         // Start the delay after the work that the jobs queued on the event loop. Otherwise that work would use up the
@@ -136,6 +137,8 @@ actor EventLoopTasks {
             return assumeIsolated { tasks in Task(executorPreference: executor) { await body(tasks) } }
         }
         // An isolated task would begin in the shared queue, so this one enters the actor in its first job.
-        return Task(executorPreference: EventLoopExecutor.TenantShare(of: executor, for: tenant)) { await body(self) }
+        return Task(executorPreference: EventLoopExecutor.TenantTaskExecutor(of: executor, for: tenant)) {
+            await body(self)
+        }
     }
 }

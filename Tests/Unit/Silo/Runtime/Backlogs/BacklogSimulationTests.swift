@@ -33,12 +33,14 @@ import Testing
         var expectedTotals: [String: Int] = [:]
         var splitCount = 0
         var backlogReadCount = 0
+        var hasDetectedFlood = false
         var hasDroppedRecords = false
 
         init(seed: UInt64) throws {
             random = SeededGenerator(seed: seed)
             var limits = GrainLimits()
             limits.maximumBatchRecords = 2
+            limits.floodDetectionTime = .milliseconds(300)
             catalog = try GrainCatalog([HostedGrain(Counter.self)], codec: codec, limits: limits)
             origin = BatchOrigin(
                 partition: 0, partitioner: try Partitioner(partitionCount: 1), nodeID: "n", limits: limits, codec: codec
@@ -70,7 +72,10 @@ import Testing
                 partition.finishTurns(
                     of: tenant, jobs: backgroundJobs.removeValue(forKey: tenant) ?? [], at: now.instant)
             }
-            if case .run(let batch) = partition.next(at: now) { try run(batch, isDisturbed: isDisturbed) }
+            let earlierTenants = partition.backlogs.tenants
+            let next = partition.next(at: now)
+            if !partition.backlogs.tenants.isSubset(of: earlierTenants) { hasDetectedFlood = true }
+            if case .run(let batch) = next { try run(batch, isDisturbed: isDisturbed) }
         }
 
         // MARK: Inputs
@@ -233,6 +238,6 @@ import Testing
         for _ in 0..<1_000 { try simulation.step(isDisturbed: false) }
         try simulation.check()
         #expect(simulation.splitCount > 0 && simulation.backlogReadCount > 0, "the run has used backlogs")
-        #expect(simulation.hasDroppedRecords, "the input buffer has overflowed")
+        #expect(simulation.hasDetectedFlood && simulation.hasDroppedRecords, "the input buffer has overflowed")
     }
 }

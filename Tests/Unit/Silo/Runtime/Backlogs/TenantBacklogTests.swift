@@ -54,7 +54,10 @@ import Testing
     }
 
     @Test func aRecordOvertakesAFloodOfQuickRecords() async throws {
-        let bench = try makeBench()
+        let bench = try PartitionBench { limits in
+            limits.maximumBatchRecords = 4
+            limits.floodDetectionTime = .zero
+        }
         for _ in 0..<400 { try bench.order("add 1", key: "~flood~counter") }
         try bench.order("add 1", key: "~acme~counter")
         try await bench.serve { bench in
