@@ -208,6 +208,20 @@ class TestSessionAttack(ChannelCase):
         assert url not in shown
         assert urllib.parse.urljoin(url, "/") in shown
 
+    def test_the_error_of_a_delivery_does_not_reveal_its_url(self):
+        ada = self.user("ada")
+        subscription = ada.subscribe("memo", url="http://hooks.invalid/confidential")
+        ada.announce("memo")
+        error = ada.delivery(subscription, lambda found: found["lastError"])["lastError"]
+        assert "hooks.invalid" in error
+        assert "confidential" not in error
+
+    def test_a_narrower_key_does_not_get_a_secret_by_repeating_a_rotation(self):
+        broad, narrow = self.user("ada", READ), self.user("ada")
+        subscription = broad.subscribe("*", url=self.receiver.hook().url)
+        path, headers = f"subscriptions/{subscription['id']}/rotate-secret", {"Idempotency-Key": "monday"}
+        assert [user.send("POST", path, headers=headers)[0] for user in (broad, narrow)] == [200, 403]
+
     @pytest.mark.parametrize("action", ["renew", "rotate-secret"])
     def test_member_cannot_take_over_a_broader_subscription_of_the_group(self, action):
         lead, member = self.user("lead", READ, ["lead"]), self.user("member", groups=["lead"])

@@ -65,7 +65,9 @@ package struct WebhookSender: Sendable {
             if error.kind == .cancelled { throw CancellationError() }
             // The message of the client would reveal the internal address.
             let refusal = "The host resolves to an internal address, and it is not in webhooks.internal.hosts."
-            return .failed(reason: error.kind == .forbidden ? refusal : error.message, retryAfter: nil)
+            // Members of a group who may not see the URL can still read the reason.
+            let reason = error.message.replacing(/https?:\/\/\S*[^\s:]/, with: webhook.redacted.url)
+            return .failed(reason: error.kind == .forbidden ? refusal : reason, retryAfter: nil)
         }
     }
 

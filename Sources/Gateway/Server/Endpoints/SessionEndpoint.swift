@@ -179,7 +179,11 @@ struct SessionEndpoint: Sendable {
         async throws -> Reply<API.Subscription>
     {
         let id = try context.decoded("id")
-        let key = try request.idempotencyKey().map { WorkflowIdentity.digest(ofKey: "\(id) \($0)", of: context.caller) }
+        // A repeated request gets the stored reply without a check, so it must come with the same rights.
+        let rights = [context.caller.fields.permissions.map(\.rawValue).sorted(), context.caller.groups.sorted()]
+        let key = try request.idempotencyKey().map {
+            WorkflowIdentity.digest(ofKey: "\(id) \(rights) \($0)", of: context.caller)
+        }
         let overlap = body.overlapSeconds.map { Duration.seconds($0) } ?? .days(1)
         let rotated = try await session(context).rotateSecret(of: id, overlap: overlap, requestID: key)
         return try Reply(API.Subscription(revealingSecretOf: rotated))
