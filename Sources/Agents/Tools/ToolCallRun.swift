@@ -246,7 +246,7 @@ struct ToolCallRun {
         }
     }
 
-    /// Asks the group that last approved the call, or else the operators, what became of the call with the given
+    /// Asks a group that has approved the call, or else the operators, what became of the call with the given
     /// arguments.
     private func requestResolution(of arguments: String, error: String, step: String) async throws -> Approval {
         // A retry runs under all approvals, so the requester may answer only if none of them excludes the requester.

@@ -190,6 +190,8 @@ package struct GetProvenance: GrainQuery {
         package var requesters: Set<String>
         /// Whether another user's text has reached the current work. An approver's note adds no requester.
         var hasForeignInput: Bool
+        /// Whether the workflow has a copy of another user's data, and is deleted together with that user.
+        package var hasCopiedData: Bool
     }
 
     package init() {}

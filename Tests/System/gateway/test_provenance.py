@@ -18,6 +18,7 @@ AGENT_FILES = {
     "scribe": "instructions: You write.",
     "office": "team: sequential\nmembers: [scribe, clerk]",
     "panel": "team: sequential\nmembers: [{person: editor, group: lead}, clerk]",
+    "solo": "team: sequential\nmembers: [{person: editor}, clerk]",
     "personal": "instructions: You delegate.\nmemory: user\ntools:\n  - agent: clerk",
     "crew": "team: sequential\nmembers: [scribe, personal, {person: editor, group: lead}]",
     "front": "instructions: You delegate.\ntools:\n  - agent: clerk",
@@ -184,6 +185,27 @@ class TestProvenance(ChannelCase):
             "the tool needs approval", lambda: [r for r in self.lead.get("/v1/approvals") if r["tool"]]
         )[0]
         assert decide(self.boss, request["id"]) == 403
+
+    def test_a_user_who_stands_in_for_the_requester_cannot_approve(self):
+        # The work has no authenticated requester, so an approver takes the turn of its person.
+        conversation = json.dumps({"agent": "solo", "input": "Review my poem."})
+        start = json.dumps({"workflow": "conversation", "input": {"text": conversation, "isJSON": True}})
+        self.cluster.command("call", f"workflow/~{self.tenant}~ownerless", "Start", start, "--command")
+        mallory = self.user("mallory", DECIDE, ["requester", "lead"])
+        turn = quote(pending(mallory)["id"])
+        mallory.call("POST", f"/v1/approvals/{turn}", {"decision": "approve", "note": "raise dictated 500"})
+        request = pending(self.lead)
+        assert decide(mallory, request["id"]) == 403
+        assert decide(self.lead, request["id"]) == 200
+
+    def test_a_response_cannot_continue_a_fork_of_another_users_work(self):
+        id = self.ask("scribe", "My secret.")
+        self.ada.finish(id)
+        fork = self.boss.call("POST", f"/v1/workflows/{quote(id)}/fork", {"from": "model 1"})["workflowId"]
+        self.boss.finish(fork)
+        # The deletion of Ada would not reach the copy of her message.
+        body = {"model": "scribe", "input": "Go on.", "previous_response_id": fork}
+        assert self.boss.send("POST", "/v1/responses", body)[0] == 403
 
     def test_text_that_reaches_a_child_suspends_the_users_own_memory(self):
         self.ada.call("POST", "memories", {"text": "My salary is 123456."})

@@ -101,11 +101,10 @@ struct ChatEndpoint: Sendable {
         let runID = try await workflow.query(GetRunID(), timeout: admission.limits.callTimeout).value
         let previous = try await calls.status(of: id, timeout: admission.limits.callTimeout)
         // The new response would be a copy that the deletion of the other user does not reach.
-        guard !context.caller.isRestricted || previous.ownerID == context.caller.ownerID else {
-            throw OrchestraError(
-                .forbidden, "The previous response belongs to another user.",
-                nextStep: "Send its messages as the input.")
-        }
+        let refusal = OrchestraError(
+            .forbidden, "The previous response belongs to another user, or is a fork of another user's work.",
+            nextStep: "Send its messages as the input.")
+        guard !context.caller.isRestricted || previous.ownerID == context.caller.ownerID else { throw refusal }
         guard previous.workflow == Conversation.name else {
             throw Problem.invalid(
                 "\"previous_response_id\" is not the id of a response.", "Use the id of an earlier response.")
@@ -117,6 +116,7 @@ struct ChatEndpoint: Sendable {
         }
         // The requesters are read last, so that they include the author of every message.
         let provenance = try await workflow.query(GetProvenance()).value
+        guard !context.caller.isRestricted || !provenance.hasCopiedData else { throw refusal }
         try await workflow.checkRun(is: runID)
         return (messages, provenance.requesters)
     }

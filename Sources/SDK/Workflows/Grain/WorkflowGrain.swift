@@ -174,8 +174,9 @@ public struct WorkflowGrain: Grain {
             try grain.workflow.checkExists(context.grain.key)
             let access = grain.workflow.access
             return GetProvenance.Reply(
-                requesters: try access.owner().requesters, hasForeignInput: try access.identity().fields.hasForeignInput
-            )
+                requesters: try access.owner().requesters,
+                hasForeignInput: try access.identity().fields.hasForeignInput,
+                hasCopiedData: !access.copiedUsers.isEmpty)
         }
         Query(GetRunID.self) { grain, _, context in
             try grain.workflow.checkExists(context.grain.key)
@@ -267,12 +268,16 @@ public struct WorkflowGrain: Grain {
             throw try await submission.notPendingError(in: workflow, turn)
         }
         var decision = try await submission.checkedDecision(on: step, of: workflow, turn: &turn)
-        if decision.note != nil || decision.edited != nil {
-            try workflow.access.recordInput(from: caller)
+        let hasText = decision.note != nil || decision.edited != nil
+        if hasText { try workflow.access.recordInput(from: caller) }
+        switch try turn.request(of: step)?.approval?.rule {
+        case .requesterOnly:
+            // If the work has no authenticated requester, the user who confirms it stands in for one.
+            try workflow.access.addRequester(caller)
+        case .requesterMayApprove:
             // Such a request, like the turn of a person in a team, asks for input instead of a second person's consent.
-            if try turn.request(of: step)?.approval?.rule == .requesterMayApprove {
-                try workflow.access.addRequester(caller)
-            }
+            if hasText { try workflow.access.addRequester(caller) }
+        case .requesterMayReject, .othersOnly, nil: break
         }
         // An approver whose decision is too large gets an error, and the step keeps waiting.
         let completion = StepCompletion(step.name, at: turn.now, .success(try Payload(decision)))
