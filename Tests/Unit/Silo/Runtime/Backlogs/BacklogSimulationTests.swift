@@ -59,14 +59,7 @@ import Testing
                 if happens(oneIn: 4) { try call() }
                 if happens(oneIn: 60) { try restart() }
             }
-            if partition.hasCapacity {
-                let events = read(from: positions)
-                for event in events { positions[event.topic] = event.nextOffset }
-                partition.enqueue(events)
-                if partition.events.compactMap(\.record).contains(where: { $0.value == nil }) {
-                    hasDroppedRecords = true
-                }
-            }
+            readForPartition()
             readForBacklogs()
             for tenant in partition.backlogs.runningTenants where !isDisturbed || happens(oneIn: 15) {
                 partition.finishTurns(
@@ -99,7 +92,7 @@ import Testing
             try append(command, key: key, to: Topics.commands)
         }
 
-        private mutating func append(_ value: some StreamRecord, key: String, to topic: String) throws {
+        mutating func append(_ value: some StreamRecord, key: String, to topic: String) throws {
             let record = ConsumedRecord(
                 topicPartition: TopicPartition(topic: topic, partition: 0),
                 offset: Int64(log[topic, default: []].count),
@@ -125,6 +118,15 @@ import Testing
                 TopicPartition(topic: topic, partition: 0), nextOffset: Int64(entries.count))
             let events = unread.compactMap { $0.map(RecordStreamEvent.record) } + [end]
             return Array(events.prefix(.random(in: 1...4, using: &random)))
+        }
+
+        /// Passes the next few events to the partition, if it has room for them.
+        mutating func readForPartition() {
+            guard partition.hasCapacity else { return }
+            let events = read(from: positions)
+            for event in events { positions[event.topic] = event.nextOffset }
+            partition.enqueue(events)
+            if partition.events.compactMap(\.record).contains(where: { $0.value == nil }) { hasDroppedRecords = true }
         }
 
         private mutating func readForBacklogs() {
@@ -239,5 +241,18 @@ import Testing
         try simulation.check()
         #expect(simulation.splitCount > 0 && simulation.backlogReadCount > 0, "the run has used backlogs")
         #expect(simulation.hasDetectedFlood && simulation.hasDroppedRecords, "the input buffer has overflowed")
+    }
+
+    @Test func aRecordOvertakesAFloodOfQuickRecords() throws {
+        var simulation = try Simulation(seed: 1)
+        for key in Array(repeating: "~flood~a", count: 200) + ["~other~a"] {
+            try simulation.append(order("add 1", key: key), key: key, to: "orders")
+        }
+        // Reading is much faster than a commit. The flood alone needs a hundred commits.
+        for _ in 0..<10 {
+            for _ in 0..<500 { simulation.readForPartition() }
+            try simulation.step(isDisturbed: false)
+        }
+        #expect(simulation.partition.state.hasState(try GrainID(type: Counter.type, key: "~other~a")))
     }
 }

@@ -53,22 +53,6 @@ import Testing
         }
     }
 
-    @Test func aRecordOvertakesAFloodOfQuickRecords() async throws {
-        let bench = try PartitionBench { limits in
-            limits.maximumBatchRecords = 4
-            limits.floodDetectionTime = .zero
-        }
-        for _ in 0..<400 { try bench.order("add 1", key: "~flood~counter") }
-        try bench.order("add 1", key: "~acme~counter")
-        try await bench.serve { bench in
-            try await waitForBacklogsToClose(on: bench)
-            #expect(try await bench.total("~flood~counter") == 400)
-            // A version counts the partition's commits, and the flood needs a hundred of them.
-            let version = try #require(bench.committed(try GrainID(type: Counter.type, key: "~acme~counter"))?.version)
-            #expect(version < 50)
-        }
-    }
-
     @Test func theNextOwnerContinuesABacklog() async throws {
         let first = try makeBench()
         try await first.serve { bench in
