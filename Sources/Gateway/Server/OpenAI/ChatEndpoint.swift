@@ -21,6 +21,8 @@ struct ChatEndpoint: Sendable {
     /// Limits the number of completions in progress.
     let streams: ConcurrencyLimiter
     let admission: WorkflowAdmission
+    /// A small request can load a large history, which counts toward `streams` only when the completion starts.
+    private let historyQueues = TenantQueues(concurrency: 16)
 
     /// The names of the endpoints whose errors must also have OpenAI's error format.
     static let endpoints: Set<String> = ["models", "model", "chat", "responses"]
@@ -54,7 +56,6 @@ struct ChatEndpoint: Sendable {
     private func answer<Format: CompletionAPI>(
         _ body: Format.Body, request: Request, context: Routes.Context
     ) async throws -> CompletionReply<Format> {
-        let calls = context.calls
         let key = try request.idempotencyKey()
         let name =
             key.map { WorkflowIdentity.workflowID(forKey: $0, of: context.caller) } ?? UUID().uuidString.lowercased()
@@ -70,14 +71,15 @@ struct ChatEndpoint: Sendable {
         _ = try agents.named(completion.model)
         var requesters: Set<String>?
         if let response = completion.previousResponse {
-            let previous = try await history(of: response, context)
-            completion.messages = previous.messages + completion.messages
-            requesters = previous.requesters
+            try await historyQueues.run(for: context.caller.homeTenant, user: context.holder.name) {
+                let previous = try await history(of: response, context)
+                completion.messages = previous.messages + completion.messages
+                requesters = previous.requesters
+                try await prepare(&completion, id: id, context)
+            }
+        } else {
+            try await prepare(&completion, id: id, context)
         }
-        try completion.checkLength()
-        try await admission.checkQuota(id, size: completion.size, calls)
-        try await completion.storeAttachments(in: calls.cluster.blobs(of: id), for: context.caller)
-        try admission.limits.check(largeInputSize: completion.size)
         let run = Run(
             id: id, request: completion, requesters: requesters, isIdempotent: key != nil, scope: context.scope)
         let encoder = Format(id: id, request: completion, created: .now)
@@ -89,6 +91,15 @@ struct ChatEndpoint: Sendable {
             response.locate(workflow: id)
             return response
         }
+    }
+
+    /// Checks a completion against the limits and the quota, and stores its attachments.
+    private func prepare(_ completion: inout CompletionRequest, id: String, _ context: Routes.Context) async throws {
+        let calls = context.calls
+        try completion.checkLength()
+        try await admission.checkQuota(id, size: completion.size, calls)
+        try await completion.storeAttachments(in: calls.cluster.blobs(of: id), for: context.caller)
+        try admission.limits.check(largeInputSize: completion.size)
     }
 
     /// Returns the messages of one of the caller's earlier responses, and the users who have contributed to them.
