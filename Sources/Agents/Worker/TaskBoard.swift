@@ -11,6 +11,9 @@ package import OrchestraRecords
 /// A partition is paused if its offset window is full. All partitions are paused if every queue is full or the queued
 /// records use too much memory. The caller must call ``pausing()`` after every change.
 ///
+/// One tenant must not cause such a pause. If its tasks use three quarters of the memory, or hold back an offset for
+/// too long, the worker *returns* them: it tells their workflows to publish them again later.
+///
 /// A rebalance often revokes a partition and then assigns it to the same worker. A task that is still running is not
 /// started again. Its redelivered record finishes when the existing run does.
 package struct TaskBoard: Sendable {
@@ -41,14 +44,18 @@ package struct TaskBoard: Sendable {
         package let mayBeRedelivery: Bool
         /// The number of the partition assignment in which the record was read.
         let assignment: Int
-        /// The name of the task's agent, or `nil` if this worker does not have it.
-        let agent: String?
+        /// The name of the task's agent, or `nil` if this worker does not have it or returns the task.
+        fileprivate(set) var agent: String?
+        /// Whether the worker returns the task to its workflow instead of running it.
+        fileprivate(set) var isReturned = false
         /// Whether the task's input was dropped to save memory.
         fileprivate(set) var needsInput = false
         /// The generation of the agent's ``AdaptiveLimit`` when the record was dequeued.
         fileprivate var generation = 0
 
         fileprivate var tenant: Tenant { Tenant(owning: task?.workflowId ?? "") }
+        /// Only a workflow publishes a task again. Work without a tenant is trusted, and suspects are few.
+        fileprivate var canBeReturned: Bool { !isReturned && task?.workflow != nil && tenant != .none && !isSuspect }
         fileprivate var crashes: Int32 { task?.crashes ?? 0 }
         var isSuspect: Bool { crashes >= Quarantine<Ticket>.threshold }
         /// For a suspect's last attempt, the time for which no other task must have started before it starts.
@@ -62,6 +69,19 @@ package struct TaskBoard: Sendable {
         /// estimate cannot clear a poison task again and again.
         var probation: Duration {
             .milliseconds(task?.crashMilliseconds ?? 0) + .seconds(task?.attempts ?? 0)
+        }
+
+        fileprivate mutating func dropInput() {
+            record.value = nil
+            task?.input = ""
+        }
+
+        /// Moves the ticket to the queue of no agent, where it does not wait for the slots of running tasks.
+        fileprivate mutating func markAsReturned() {
+            dropInput()
+            needsInput = false
+            agent = nil
+            isReturned = true
         }
     }
 
@@ -127,6 +147,8 @@ package struct TaskBoard: Sendable {
         var isPaused = false
         /// The partition's end offset when this worker started to read it.
         var firstEnd: Int64?
+        /// The number of records that were added since the last search for tasks that hold back the offset.
+        var addedCount = 0
     }
 
     private let limits: Limits
@@ -141,6 +163,8 @@ package struct TaskBoard: Sendable {
     /// The number of queued records of each agent that has any, including its suspects.
     private var backlog: [String?: Int] = [:]
     private var waitingBytes = 0
+    /// The part of `waitingBytes` that each tenant uses for tasks that can still be returned.
+    private var bytesByTenant: [Tenant: Int] = [:]
     private var isFull = false
     /// The phases of the dequeued records by offset, including those of revoked partitions.
     private var running: [TopicPartition: [Int64: Phase]] = [:]
@@ -170,13 +194,19 @@ package struct TaskBoard: Sendable {
     /// Drops the queued records of these partitions. Running records continue and still count for ``committable(in:)``.
     package mutating func drain(_ revoked: [TopicPartition]) {
         let revoked = Set(revoked)
+        for ticket in removeQueued() where !revoked.contains(ticket.record.topicPartition) { enqueue(ticket) }
+    }
+
+    /// Empties all queues, and returns their tickets in the order in which they would have started.
+    private mutating func removeQueued() -> [Ticket] {
         var tickets = quarantine.removeWaiting()
         for agent in agentStates.keys {
             while let ticket = agentStates[agent]?.queue.popFirst() { tickets.append(ticket) }
         }
         backlog = [:]
         waitingBytes = 0
-        for ticket in tickets where !revoked.contains(ticket.record.topicPartition) { enqueue(ticket) }
+        bytesByTenant = [:]
+        return tickets
     }
 
     /// Stops tracking these partitions. Their running records continue, and count again if the partitions are
@@ -207,18 +237,47 @@ package struct TaskBoard: Sendable {
         var ticket = Ticket(
             record: record, task: task, mayBeRedelivery: record.offset < firstEnd, assignment: assignment,
             agent: task.flatMap { agentStates[$0.agent] == nil ? nil : $0.agent })
-        if waitingBytes >= limits.waitingBytes / 2, let task, task.workflow != nil,
+        if ticket.canBeReturned, bytesByTenant[ticket.tenant, default: 0] >= limits.waitingBytes / 4 * 3 {
+            ticket.markAsReturned()
+        } else if waitingBytes >= limits.waitingBytes / 2, let task, task.workflow != nil,
             task.input.utf8.count > TaskBoard.smallInput
         {
-            ticket.record.value = nil
+            ticket.dropInput()
             ticket.needsInput = true
-            ticket.task?.input = ""
         }
         enqueue(ticket)
+        returnOvertakenTasks(after: record)
+    }
+
+    /// Returns the queued tasks of tenants that a quarter of the window has overtaken, so that the window cannot fill.
+    ///
+    /// The search visits every queued task, so it runs only a few times per window.
+    private mutating func returnOvertakenTasks(after newest: ConsumedRecord) {
+        let place = newest.topicPartition
+        let distance = max(limits.window / 4, 1)
+        partitions[place]?.addedCount += 1
+        guard partitions[place]?.addedCount ?? 0 >= distance, partitions[place]?.window.count ?? 0 > distance else {
+            return
+        }
+        partitions[place]?.addedCount = 0
+        for var ticket in removeQueued() {
+            let isOvertaken = ticket.record.topicPartition == place && newest.offset - ticket.record.offset >= distance
+            if isOvertaken, ticket.canBeReturned { ticket.markAsReturned() }
+            enqueue(ticket)
+        }
+    }
+
+    /// Counts the memory of a ticket that joins a queue, with a `change` of 1, or leaves it, with -1.
+    private mutating func changeWaitingBytes(by change: Int, for ticket: Ticket) {
+        let bytes = change * TaskBoard.size(ticket)
+        waitingBytes += bytes
+        guard ticket.canBeReturned else { return }
+        let total = bytesByTenant[ticket.tenant, default: 0] + bytes
+        bytesByTenant[ticket.tenant] = total == 0 ? nil : total
     }
 
     private mutating func enqueue(_ ticket: Ticket) {
-        waitingBytes += TaskBoard.size(ticket)
+        changeWaitingBytes(by: 1, for: ticket)
         backlog[ticket.agent, default: 0] += 1
         guard !ticket.isSuspect else { return quarantine.append(ticket, crashes: ticket.crashes) }
         let task = ticket.task
@@ -242,7 +301,7 @@ package struct TaskBoard: Sendable {
         guard !isHoldingTasks, agentStates[agent]?.hasFreeSlot == true,
             var ticket = quarantine.start(where: { $0.agent == agent }) ?? agentStates[agent]?.popFirst()
         else { return nil }
-        waitingBytes -= TaskBoard.size(ticket)
+        changeWaitingBytes(by: -1, for: ticket)
         backlog[agent] = backlog[agent].flatMap { $0 > 1 ? $0 - 1 : nil }
         agentStates[agent]?.changeActive(by: 1, for: ticket)
         ticket.generation = agentStates[agent]?.limit.generation ?? 0
@@ -324,7 +383,7 @@ package struct TaskBoard: Sendable {
     package mutating func pausing() -> (pause: [TopicPartition], resume: [TopicPartition]) {
         if hasEnough(limits.waitingRecords) || waitingBytes >= limits.waitingBytes {
             isFull = true
-        } else if !hasEnough(limits.waitingRecords / 2 + 1), waitingBytes <= limits.waitingBytes / 2 {
+        } else if isFull, !hasEnough(limits.waitingRecords / 2 + 1), waitingBytes <= bytesToResumeAt {
             isFull = false
         }
         var pause: [TopicPartition] = []
@@ -336,6 +395,11 @@ package struct TaskBoard: Sendable {
             if mustPause { pause.append(place) } else { resume.append(place) }
         }
         return (pause.sorted(), resume.sorted())
+    }
+
+    /// The size of the queues at which reading resumes. It does not depend on the largest tenant's tasks to finish.
+    private var bytesToResumeAt: Int {
+        max(limits.waitingBytes / 2, (bytesByTenant.values.max() ?? 0) + limits.waitingBytes / 8)
     }
 
     /// Returns whether every agent's queue, or else the `nil` queue, has at least `count` records.

@@ -26,6 +26,7 @@ struct TaskRunner: Sendable {
     /// The time in the queue after which a task's workflow may well have been cancelled.
     private static let longQueueTime = Duration.seconds(1)
     private static let retryDelay = Duration.seconds(1)
+    private static let firstPostponement = Duration.seconds(10)
 
     let configuration: AgentWorkerConfiguration
     let execution: TaskExecution
@@ -40,6 +41,8 @@ struct TaskRunner: Sendable {
     func decide(_ ticket: TaskBoard.Ticket) async throws(TaskAbandoned) -> Decision {
         let found = if let task = ticket.task { task } else { try await retryDecoding(ticket.record) }
         guard var task = found else { return .skip }
+        // No other worker can have started a new record, so returning it needs no lease.
+        if ticket.isReturned, !ticket.mayBeRedelivery { return .run(task) }
         var isNeeded = true
         if ticket.mayBeRedelivery {
             isNeeded = await isAwaited(task)
@@ -80,6 +83,15 @@ struct TaskRunner: Sendable {
             deadLetter(record, code: Topics.failedTaskCode, reason: $0, attempts: result.attempts)
         }
         return (result, letter)
+    }
+
+    /// Returns the result that makes a workflow publish a task again, after a delay that doubles with each attempt.
+    func postponement(of task: AgentTask) -> Output {
+        var result = execution.interruptedResult(task, "The tenant has too many tasks that are waiting for a worker.")
+        let delay = TaskRunner.firstPostponement * (1 << min(max(task.attempts, 0), 5))
+        // The jitter keeps thousands of tasks from coming back at once.
+        result.retryAfterMilliseconds = (delay * Double.random(in: 0.5...1)).wholeMilliseconds
+        return (result, nil)
     }
 
     /// Waits for the worker that has started a task.

@@ -104,4 +104,64 @@ struct SchedulingTests {
         #expect(tickets.map(\.record.offset) == [0, 300])
         #expect(tickets.map(\.needsInput) == [false, true])
     }
+
+    private func add(taskOf id: String, at offset: Int64, to board: inout TaskBoard) {
+        let now = Timestamp.now
+        let task = AgentTask(
+            taskId: "\(id)/0", workflowId: id, agent: "a", input: "", createdAt: now, deadline: now, workflow: "W")
+        let place = TopicPartition(topic: "t", partition: 0)
+        board.add(
+            ConsumedRecord(topicPartition: place, offset: offset, timestamp: now, key: nil, value: []), task: task)
+    }
+
+    /// Finishes the tickets that the worker returns, and returns their number.
+    private func finishReturnedTickets(on board: inout TaskBoard) -> Int {
+        var count = 0
+        while let ticket = board.dequeue() {
+            #expect(ticket.isReturned)
+            board.finish(ticket, isDone: true)
+            count += 1
+        }
+        return count
+    }
+
+    @Test("a tenant that fills its share of the queues gets its further tasks back, and reading continues")
+    func aTenantsQueuedTasksDoNotPauseAWorker() {
+        var board = TaskBoard(limits: .init(waitingBytes: 60_000), agents: ["a": 2])
+        board.assign([TopicPartition(topic: "t", partition: 0)])
+        for offset: Int64 in 0..<200 { add(taskOf: "~big~w", at: offset, to: &board) }
+        #expect(!board.pausing().pause.isEmpty)
+        #expect(finishReturnedTickets(on: &board) == 125)
+        #expect(!board.pausing().resume.isEmpty)
+
+        add(taskOf: "~small~w", at: 200, to: &board)
+        #expect((0..<2).compactMap { _ in board.dequeue(for: "a")?.record.offset } == [0, 200])
+    }
+
+    @Test("a tenant's queued task does not fill the window of its partition")
+    func aTenantsOvertakenTaskDoesNotPauseItsPartition() throws {
+        var board = TaskBoard(limits: .init(window: 40), agents: ["a": 8])
+        board.assign([TopicPartition(topic: "t", partition: 0)])
+        // The tenant's seven slots are busy with the tasks of another partition.
+        let other = TopicPartition(topic: "t", partition: 1)
+        board.assign([other])
+        let now = Timestamp.now
+        for offset: Int64 in 0..<7 {
+            let task = AgentTask(
+                taskId: "t", workflowId: "~big~w", agent: "a", input: "", createdAt: now, deadline: now)
+            board.add(
+                ConsumedRecord(topicPartition: other, offset: offset, timestamp: now, key: nil, value: []), task: task)
+            _ = board.dequeue(for: "a")
+        }
+        add(taskOf: "~big~w", at: 0, to: &board)
+        var returnedCount = 0
+        for offset: Int64 in 1...100 {
+            add(taskOf: "~small~w", at: offset, to: &board)
+            let ticket = board.dequeue(for: "a")
+            board.finish(try #require(ticket), isDone: true)
+            returnedCount += finishReturnedTickets(on: &board)
+            #expect(board.pausing().pause.isEmpty)
+        }
+        #expect(returnedCount == 1)
+    }
 }
