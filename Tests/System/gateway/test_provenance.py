@@ -18,7 +18,7 @@ AGENT_FILES = {
     "scribe": "instructions: You write.",
     "office": "team: sequential\nmembers: [scribe, clerk]",
     "panel": "team: sequential\nmembers: [{person: editor, group: lead}, clerk]",
-    "solo": "team: sequential\nmembers: [{person: editor}, clerk]",
+    "solo": "team: sequential\nmembers: [{person: editor}, {person: proofreader}, clerk]",
     "personal": "instructions: You delegate.\nmemory: user\ntools:\n  - agent: clerk",
     "crew": "team: sequential\nmembers: [scribe, personal, {person: editor, group: lead}]",
     "front": "instructions: You delegate.\ntools:\n  - agent: clerk",
@@ -187,13 +187,16 @@ class TestProvenance(ChannelCase):
         assert decide(self.boss, request["id"]) == 403
 
     def test_a_user_who_stands_in_for_the_requester_cannot_approve(self):
-        # The work has no authenticated requester, so an approver takes the turn of its person.
+        # The work has no authenticated requester, so an approver takes the turns of its people.
         conversation = json.dumps({"agent": "solo", "input": "Review my poem."})
         start = json.dumps({"workflow": "conversation", "input": {"text": conversation, "isJSON": True}})
         self.cluster.command("call", f"workflow/~{self.tenant}~ownerless", "Start", start, "--command")
         mallory = self.user("mallory", DECIDE, ["requester", "lead"])
-        turn = quote(pending(mallory)["id"])
-        mallory.call("POST", f"/v1/approvals/{turn}", {"decision": "approve", "note": "raise dictated 500"})
+        first = pending(mallory)["id"]
+        assert decide(mallory, first) == 200
+        second = eventually("the next turn", lambda: [r for r in mallory.get("/v1/approvals") if r["id"] != first])[0]
+        answer = {"decision": "approve", "note": "raise dictated 500"}
+        mallory.call("POST", f"/v1/approvals/{quote(second['id'])}", answer)
         request = pending(self.lead)
         assert decide(mallory, request["id"]) == 403
         assert decide(self.lead, request["id"]) == 200

@@ -48,7 +48,12 @@ extension SubmitApproval {
         let accounts = caller.authority == .user ? caller.requesters : Set([caller.requesterID].compactMap(\.self))
         guard !accounts.isDisjoint(with: requester.requesters.union(linkedUsers)) else { return }
         let isApproved = decision.isApproved
-        let isAllowed = rule == .requesterMayApprove || rule == .requesterMayReject && !isApproved
+        let isAllowed =
+            switch rule {
+            case .requesterMayApprove, .requesterOnly: true
+            case .requesterMayReject: !isApproved
+            case .othersOnly: false
+            }
         guard isAllowed, excludesRequester != true else {
             throw OrchestraError(
                 .forbidden, "You requested this action, so you cannot \(isApproved ? "approve" : "decide") it.",
