@@ -102,6 +102,8 @@ public struct AgentContext: Sendable {
     var servers: [String: MCPServer]?
     /// The transcripts that this worker has read before.
     var transcripts: TranscriptCache?
+    /// The number of times that workers have postponed the task, which ``attempt`` does not include.
+    var postponements = 0
 
     /// The id of the workflow's run, which differs if a workflow id is reused. A task id ends with it.
     var runID: String { taskID.split(atLast: "/")?.tail.split(atLast: "@")?.tail ?? "" }

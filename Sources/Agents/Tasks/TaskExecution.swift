@@ -112,7 +112,9 @@ package struct TaskExecution: Sendable {
         let deadline = started.advanced(by: timeLeft + extraTime)
         var context = AgentContext(
             taskID: task.taskId, workflowID: task.workflowId, workflow: task.workflow, input: task.input,
-            attempt: Int(task.attempts) + 1, kernel: kernel, deadline: deadline, caller: caller, cluster: cluster)
+            attempt: Int(task.attempts) - Int(task.postponements) + 1, kernel: kernel, deadline: deadline,
+            caller: caller, cluster: cluster)
+        context.postponements = Int(task.postponements)
         context.servers = servers
         context.transcripts = transcripts
         context.agentName = handler.name

@@ -41,9 +41,10 @@ package struct TaskHandler: Sendable {
         handle(.activity) { task in
             var services = ServiceContext.topLevel
             services.task = task
-            let context = ActivityContext(
+            var context = ActivityContext(
                 idempotencyKey: task.taskID, workflowID: task.workflowID, attempt: task.attempt,
                 deadline: task.deadline, caller: task.caller, cluster: task.cluster, services: services)
+            context.postponements = task.postponements
             return try await definition.run(task.input, context)
         }
     }

@@ -112,7 +112,7 @@ final class PoolMember: Sendable {
             let output: TaskRunner.Output?
             switch try await runner.decide(ticket) {
             case .skip: output = nil
-            case .run(let task) where ticket.isReturned: output = runner.postponement(of: task)
+            case .postpone(let task): output = runner.postpone(task)
             case .run(let task): output = try await run(task, ticket)
             case .observe(let task, let lease):
                 dispatcher.update { $0.move(ticket, to: .observing) }

@@ -11,8 +11,8 @@ package import OrchestraRecords
 /// A partition is paused if its offset window is full. All partitions are paused if every queue is full or the queued
 /// records use too much memory. The caller must call ``pausing()`` after every change.
 ///
-/// One tenant must not cause such a pause. If its tasks use three quarters of the memory, or hold back an offset for
-/// too long, the worker *returns* them: it tells their workflows to publish them again later.
+/// The workflows of one tenant must not cause such a pause. If their tasks use three quarters of the memory, or hold
+/// back an offset for too long, the worker *postpones* them: it tells their workflows to publish them again later.
 ///
 /// A rebalance often revokes a partition and then assigns it to the same worker. A task that is still running is not
 /// started again. Its redelivered record finishes when the existing run does.
@@ -44,10 +44,10 @@ package struct TaskBoard: Sendable {
         package let mayBeRedelivery: Bool
         /// The number of the partition assignment in which the record was read.
         let assignment: Int
-        /// The name of the task's agent, or `nil` if this worker does not have it or returns the task.
+        /// The name of the task's agent, or `nil` if this worker does not have it or postpones the task.
         fileprivate(set) var agent: String?
-        /// Whether the worker returns the task to its workflow instead of running it.
-        fileprivate(set) var isReturned = false
+        /// Whether the worker postpones the task instead of running it.
+        fileprivate(set) var isPostponed = false
         /// Whether the task's input was dropped to save memory.
         fileprivate(set) var needsInput = false
         /// The generation of the agent's ``AdaptiveLimit`` when the record was dequeued.
@@ -55,7 +55,7 @@ package struct TaskBoard: Sendable {
 
         fileprivate var tenant: Tenant { Tenant(owning: task?.workflowId ?? "") }
         /// Only a workflow publishes a task again. Work without a tenant is trusted, and suspects are few.
-        fileprivate var canBeReturned: Bool { !isReturned && task?.workflow != nil && tenant != .none && !isSuspect }
+        fileprivate var canBePostponed: Bool { !isPostponed && task?.workflow != nil && tenant != .none && !isSuspect }
         fileprivate var crashes: Int32 { task?.crashes ?? 0 }
         var isSuspect: Bool { crashes >= Quarantine<Ticket>.threshold }
         /// For a suspect's last attempt, the time for which no other task must have started before it starts.
@@ -68,7 +68,8 @@ package struct TaskBoard: Sendable {
         /// The time after which a suspect has proved harmless. The margin grows with each attempt, so that a wrong
         /// estimate cannot clear a poison task again and again.
         var probation: Duration {
-            .milliseconds(task?.crashMilliseconds ?? 0) + .seconds(task?.attempts ?? 0)
+            .milliseconds(task?.crashMilliseconds ?? 0)
+                + .seconds(task.map { Int($0.attempts) - Int($0.postponements) } ?? 0)
         }
 
         fileprivate mutating func dropInput() {
@@ -77,11 +78,11 @@ package struct TaskBoard: Sendable {
         }
 
         /// Moves the ticket to the queue of no agent, where it does not wait for the slots of running tasks.
-        fileprivate mutating func markAsReturned() {
+        fileprivate mutating func postpone() {
             dropInput()
             needsInput = false
             agent = nil
-            isReturned = true
+            isPostponed = true
         }
     }
 
@@ -108,7 +109,8 @@ package struct TaskBoard: Sendable {
 
         init(limit: AdaptiveLimit) { self.limit = limit }
 
-        /// The number of slots that one tenant can occupy. The others keep its long tasks from stopping all other tenants.
+        /// The number of slots that one tenant can occupy. The others keep its long tasks from stopping all other
+        /// tenants.
         private var tenantLimit: Int { limit.current < 4 ? limit.current : limit.current - max(limit.current / 8, 1) }
 
         /// Removes the next ticket whose tenant has not reached its limit.
@@ -135,12 +137,14 @@ package struct TaskBoard: Sendable {
     /// If a slot waited for each acknowledgement, fast agents would be limited to one task per round trip, and their
     /// results would be sent in many small batches.
     static let maximumUnwritten = 8
-    /// The number of slots for records that belong to no agent of this worker.
+    /// The number of slots for postponed tasks and for records that belong to no agent of this worker.
     private static let otherSlots = 256
     /// The longest time for which all other tasks are held back.
     private static let longestHold = Duration.seconds(40)
     /// The size up to which an input is always kept in memory, in bytes.
     private static let smallInput = 512
+    /// The number of records below which an agent's queue counts as short.
+    private static let shortQueue = 64
 
     private struct Partition {
         var window = OffsetWindow()
@@ -153,8 +157,8 @@ package struct TaskBoard: Sendable {
 
     private let limits: Limits
     private var partitions: [TopicPartition: Partition] = [:]
-    /// The state of each agent. The `nil` entry holds invalid records and tasks for agents that this worker does not
-    /// have.
+    /// The state of each agent. The `nil` entry holds invalid records, postponed tasks and tasks for agents that this
+    /// worker does not have.
     private(set) var agentStates: [String?: AgentState]
     private var quarantine = Quarantine<Ticket>()
     private var assignment = 0
@@ -163,9 +167,10 @@ package struct TaskBoard: Sendable {
     /// The number of queued records of each agent that has any, including its suspects.
     private var backlog: [String?: Int] = [:]
     private var waitingBytes = 0
-    /// The part of `waitingBytes` that each tenant uses for tasks that can still be returned.
+    /// The part of `waitingBytes` that each tenant uses for tasks that can still be postponed.
     private var bytesByTenant: [Tenant: Int] = [:]
-    private var isFull = false
+    private var hasTooManyRecords = false
+    private var hasTooManyBytes = false
     /// The phases of the dequeued records by offset, including those of revoked partitions.
     private var running: [TopicPartition: [Int64: Phase]] = [:]
 
@@ -237,8 +242,8 @@ package struct TaskBoard: Sendable {
         var ticket = Ticket(
             record: record, task: task, mayBeRedelivery: record.offset < firstEnd, assignment: assignment,
             agent: task.flatMap { agentStates[$0.agent] == nil ? nil : $0.agent })
-        if ticket.canBeReturned, bytesByTenant[ticket.tenant, default: 0] >= limits.waitingBytes / 4 * 3 {
-            ticket.markAsReturned()
+        if ticket.canBePostponed, exceedsTenantsShare(ticket) {
+            ticket.postpone()
         } else if waitingBytes >= limits.waitingBytes / 2, let task, task.workflow != nil,
             task.input.utf8.count > TaskBoard.smallInput
         {
@@ -246,13 +251,23 @@ package struct TaskBoard: Sendable {
             ticket.needsInput = true
         }
         enqueue(ticket)
-        returnOvertakenTasks(after: record)
+        postponeOvertakenTasks(after: record)
     }
 
-    /// Returns the queued tasks of tenants that a quarter of the window has overtaken, so that the window cannot fill.
+    /// Returns whether a ticket's tenant has no room left for it.
+    ///
+    /// A little more room is kept for high priorities and for agents with short queues, so that a tenant's bulk work
+    /// does not delay its conversations.
+    private func exceedsTenantsShare(_ ticket: Ticket) -> Bool {
+        let isUrgent = ticket.task?.priority ?? 0 > 0 || backlog[ticket.agent, default: 0] < TaskBoard.shortQueue
+        return bytesByTenant[ticket.tenant, default: 0] >= limits.waitingBytes / 16 * (isUrgent ? 13 : 12)
+    }
+
+    /// Postpones the queued tasks of tenants that a quarter of the window has overtaken, so that the window cannot
+    /// fill.
     ///
     /// The search visits every queued task, so it runs only a few times per window.
-    private mutating func returnOvertakenTasks(after newest: ConsumedRecord) {
+    private mutating func postponeOvertakenTasks(after newest: ConsumedRecord) {
         let place = newest.topicPartition
         let distance = max(limits.window / 4, 1)
         partitions[place]?.addedCount += 1
@@ -262,7 +277,7 @@ package struct TaskBoard: Sendable {
         partitions[place]?.addedCount = 0
         for var ticket in removeQueued() {
             let isOvertaken = ticket.record.topicPartition == place && newest.offset - ticket.record.offset >= distance
-            if isOvertaken, ticket.canBeReturned { ticket.markAsReturned() }
+            if isOvertaken, ticket.canBePostponed { ticket.postpone() }
             enqueue(ticket)
         }
     }
@@ -271,7 +286,7 @@ package struct TaskBoard: Sendable {
     private mutating func changeWaitingBytes(by change: Int, for ticket: Ticket) {
         let bytes = change * TaskBoard.size(ticket)
         waitingBytes += bytes
-        guard ticket.canBeReturned else { return }
+        guard ticket.canBePostponed else { return }
         let total = bytesByTenant[ticket.tenant, default: 0] + bytes
         bytesByTenant[ticket.tenant] = total == 0 ? nil : total
     }
@@ -296,7 +311,8 @@ package struct TaskBoard: Sendable {
 
     /// Removes the next record from an agent's queue and gives it a slot, if one is free.
     ///
-    /// - Parameter agent: The agent's name, or `nil` for the records that belong to no agent of this worker.
+    /// - Parameter agent: The agent's name, or `nil` for postponed tasks and the records that belong to no agent of
+    ///   this worker.
     package mutating func dequeue(for agent: String? = nil) -> Ticket? {
         guard !isHoldingTasks, agentStates[agent]?.hasFreeSlot == true,
             var ticket = quarantine.start(where: { $0.agent == agent }) ?? agentStates[agent]?.popFirst()
@@ -378,18 +394,15 @@ package struct TaskBoard: Sendable {
         for (place, offset) in offsets { partitions[place]?.window.committed(offset) }
     }
 
-    /// Returns the partitions to pause and to resume. To avoid flapping, full queues must drain to half before reading
-    /// resumes.
+    /// Returns the partitions to pause and to resume. To avoid flapping, full queues must drain by some margin
+    /// before reading resumes.
     package mutating func pausing() -> (pause: [TopicPartition], resume: [TopicPartition]) {
-        if hasEnough(limits.waitingRecords) || waitingBytes >= limits.waitingBytes {
-            isFull = true
-        } else if isFull, !hasEnough(limits.waitingRecords / 2 + 1), waitingBytes <= bytesToResumeAt {
-            isFull = false
-        }
+        hasTooManyRecords = hasEnough(hasTooManyRecords ? limits.waitingRecords / 2 + 1 : limits.waitingRecords)
+        hasTooManyBytes = hasTooManyBytes ? waitingBytes > bytesToResumeAt : waitingBytes >= limits.waitingBytes
         var pause: [TopicPartition] = []
         var resume: [TopicPartition] = []
         for (place, partition) in partitions {
-            let mustPause = isFull || partition.window.count >= limits.window
+            let mustPause = hasTooManyRecords || hasTooManyBytes || partition.window.count >= limits.window
             guard mustPause != partition.isPaused else { continue }
             partitions[place]?.isPaused = mustPause
             if mustPause { pause.append(place) } else { resume.append(place) }

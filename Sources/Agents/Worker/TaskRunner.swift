@@ -1,4 +1,5 @@
 import Logging
+import Metrics
 import OrchestraAgents
 import OrchestraAvro
 import OrchestraAvroRegistry
@@ -17,6 +18,8 @@ struct TaskRunner: Sendable {
 
     enum Decision {
         case run(AgentTask)
+        /// The workflow must publish the task again later. The task has no input.
+        case postpone(AgentTask)
         /// Another worker has started the task.
         case observe(AgentTask, lease: String)
         /// The record is invalid, or its workflow no longer needs a result.
@@ -41,20 +44,22 @@ struct TaskRunner: Sendable {
     func decide(_ ticket: TaskBoard.Ticket) async throws(TaskAbandoned) -> Decision {
         let found = if let task = ticket.task { task } else { try await retryDecoding(ticket.record) }
         guard var task = found else { return .skip }
-        // No other worker can have started a new record, so returning it needs no lease.
-        if ticket.isReturned, !ticket.mayBeRedelivery { return .run(task) }
         var isNeeded = true
         if ticket.mayBeRedelivery {
             isNeeded = await isAwaited(task)
-        } else if task.workflow != nil, task.createdAt.advanced(by: TaskRunner.longQueueTime) < .now {
+        } else if task.workflow != nil, !ticket.isPostponed,
+            task.createdAt.advanced(by: TaskRunner.longQueueTime) < .now
+        {
             isNeeded = await configuration.isAwaited(task) ?? true
         }
         guard isNeeded else {
             logger.debug("Skipping a task that its workflow no longer needs", metadata: ["task": "\(task.taskId)"])
             return .skip
         }
+        // A postponed task needs a lease too, or the partition's next owner could run it before the workflow knows.
+        func start() -> Decision { ticket.isPostponed ? .postpone(task) : .run(task) }
         // Only workflows can say whether they have received a result, so the tasks of other grains have no leases.
-        guard let leases = configuration.leases, task.workflow != nil else { return .run(task) }
+        guard let leases = configuration.leases, task.workflow != nil else { return start() }
         // The delay precedes the lease, so that a crash during it does not count against this task.
         if let delay = ticket.isolationDelay { try await TaskAbandoned.sleep(for: delay) }
         var claim = await leases.claim(ticket, task)
@@ -70,7 +75,7 @@ struct TaskRunner: Sendable {
         case nil: break
         }
         leases.begin(ticket, task)
-        return .run(task)
+        return start()
     }
 
     /// Makes one attempt of a task.
@@ -85,10 +90,15 @@ struct TaskRunner: Sendable {
         return (result, letter)
     }
 
-    /// Returns the result that makes a workflow publish a task again, after a delay that doubles with each attempt.
-    func postponement(of task: AgentTask) -> Output {
+    /// Returns the result that makes a workflow publish a task again.
+    ///
+    /// The delay doubles with each postponement, but it leaves most of the time until the task's deadline.
+    func postpone(_ task: AgentTask) -> Output {
+        metrics.postponedTasks.increment()
         var result = execution.interruptedResult(task, "The tenant has too many tasks that are waiting for a worker.")
-        let delay = TaskRunner.firstPostponement * (1 << min(max(task.attempts, 0), 5))
+        result.errorCode = OrchestraError.Code.taskPostponed.rawValue
+        let backoff = TaskRunner.firstPostponement * (1 << min(max(task.postponements, 0), 5))
+        let delay = min(backoff, max(task.deadline.duration(since: .now) / 4, .zero))
         // The jitter keeps thousands of tasks from coming back at once.
         result.retryAfterMilliseconds = (delay * Double.random(in: 0.5...1)).wholeMilliseconds
         return (result, nil)

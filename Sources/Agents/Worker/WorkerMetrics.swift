@@ -10,11 +10,13 @@ struct WorkerMetrics: Sendable {
         let queueTime: Timer
     }
 
+    let postponedTasks: Counter
     private let backlog: Gauge
     private let agents: [String: AgentMetrics]
 
     init(pool: AgentPool, agents: some Sequence<String>) {
         backlog = Gauge(label: "orchestra_agent_backlog_tasks", dimensions: [("pool", pool.name)])
+        postponedTasks = Counter(label: "orchestra_agent_postponed_tasks_total", dimensions: [("pool", pool.name)])
         self.agents = agents.reduce(into: [:]) { metrics, agent in
             let dimensions = [("pool", pool.name), ("agent", agent)]
             metrics[agent] = AgentMetrics(

@@ -87,6 +87,8 @@ public struct ActivityContext: Sendable {
     public let workflowID: String
     /// The number of this attempt, from 1.
     public let attempt: Int
+    /// The number of times that workers have postponed the task. The workflow counts them as attempts too.
+    package var postponements = 0
     /// The instant at which the step times out.
     public let deadline: ContinuousClock.Instant
     /// The identity on whose behalf the activity runs.

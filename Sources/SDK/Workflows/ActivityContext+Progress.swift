@@ -53,7 +53,8 @@ extension ActivityContext {
 
     private func report(_ message: String?, checkpoint: String?) async throws(OrchestraError) {
         let report = ReportProgress(
-            task: idempotencyKey, attempts: Int32(clamping: attempt - 1), message: message?.truncated(toBytes: 200),
+            task: idempotencyKey, attempts: Int32(clamping: attempt - 1 + postponements),
+            message: message?.truncated(toBytes: 200),
             checkpoint: checkpoint)
         do {
             _ = try await cluster.grain(WorkflowGrain.self, key: workflowID).send(report)

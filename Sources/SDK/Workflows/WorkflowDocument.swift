@@ -72,7 +72,8 @@ struct WorkflowDocument {
         var step = API.Step(
             name: request.name, kind: request.kind.rawValue, target: request.target,
             status: end?.status ?? (waiting == nil ? .cancelled : .waiting),
-            attempts: end?.work?.attempts ?? Int(waiting?.attempts ?? 0), worker: end?.work?.worker,
+            attempts: end?.work?.attempts ?? waiting.map { Int($0.attempts - $0.postponements) } ?? 0,
+            worker: end?.work?.worker,
             queuedAt: Timestamp(millisecondsSinceEpoch: request.at),
             startedAt: end?.work.map { Timestamp(millisecondsSinceEpoch: $0.startedAt) },
             finishedAt: end.map { Timestamp(millisecondsSinceEpoch: $0.at) },

@@ -86,6 +86,8 @@ public struct OrchestraError: Error, Sendable, CustomStringConvertible {
         public static let poisonMessage = Code(rawValue: "poisonMessage")
         /// A worker crashed during an attempt of a task. The task is retried.
         package static let workerCrashed = Code(rawValue: "workerCrashed")
+        /// A worker had no room for a task, and has not run it. The task is published again later.
+        package static let taskPostponed = Code(rawValue: "taskPostponed")
         /// A later message interrupted a conversation's answer.
         public static let interrupted = Code(rawValue: "interrupted")
 

@@ -32,7 +32,8 @@ public struct AgentTask: AvroRecord {
             {"name": "fairnessKey", "type": "string", "default": "", "doc": "Tasks with the same tenant and priority take turns by this key."},
             {"name": "crashes", "type": "int", "default": 0, "doc": "The number of workers that have crashed while they ran this task."},
             {"name": "crashMilliseconds", "type": "long", "default": 0, "doc": "An upper bound of the shortest time for which the task ran before one of those crashes."},
-            {"name": "kind", "type": "string", "default": "agent", "doc": "The kind of work, which determines the format of the input and the output. It is agent for text that an agent responds to, and activity for the JSON input of an activity. Conversations use further kinds, whose formats are internal."}
+            {"name": "kind", "type": "string", "default": "agent", "doc": "The kind of work, which determines the format of the input and the output. It is agent for text that an agent responds to, and activity for the JSON input of an activity. Conversations use further kinds, whose formats are internal."},
+            {"name": "postponements", "type": "int", "default": 0, "doc": "The number of earlier attempts that a worker has postponed without running the task."}
           ]
         }
         """#
@@ -72,6 +73,8 @@ public struct AgentTask: AvroRecord {
     /// responds to, and activity for the JSON input of an activity. Conversations use further kinds, whose formats are
     /// internal.
     public var kind: String
+    /// The number of earlier attempts that a worker has postponed without running the task.
+    public var postponements: Int32
 
     public init(
         taskId: String,
@@ -91,7 +94,8 @@ public struct AgentTask: AvroRecord {
         fairnessKey: String = "",
         crashes: Int32 = 0,
         crashMilliseconds: Int64 = 0,
-        kind: String = "agent"
+        kind: String = "agent",
+        postponements: Int32 = 0
     ) {
         self.taskId = taskId
         self.workflowId = workflowId
@@ -111,6 +115,7 @@ public struct AgentTask: AvroRecord {
         self.crashes = crashes
         self.crashMilliseconds = crashMilliseconds
         self.kind = kind
+        self.postponements = postponements
     }
 
     public init(from reader: inout AvroReader) throws(AvroError) {
@@ -132,6 +137,7 @@ public struct AgentTask: AvroRecord {
         crashes = try reader.readInt()
         crashMilliseconds = try reader.readLong()
         kind = try reader.readString()
+        postponements = try reader.readInt()
     }
 
     public func write(to writer: inout AvroWriter) {
@@ -153,6 +159,7 @@ public struct AgentTask: AvroRecord {
         writer.writeInt(crashes)
         writer.writeLong(crashMilliseconds)
         writer.writeString(kind)
+        writer.writeInt(postponements)
     }
 
     public init(resolving value: AvroValue) throws(AvroError) {
@@ -174,5 +181,6 @@ public struct AgentTask: AvroRecord {
         crashes = try value.field("crashes") { value throws(AvroError) in try value.intValue() }
         crashMilliseconds = try value.field("crashMilliseconds") { value throws(AvroError) in try value.longValue() }
         kind = try value.field("kind") { value throws(AvroError) in try value.stringValue() }
+        postponements = try value.field("postponements") { value throws(AvroError) in try value.intValue() }
     }
 }

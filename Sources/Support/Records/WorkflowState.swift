@@ -48,7 +48,8 @@ package struct WorkflowState: AvroRecord {
                     {"name": "crashMilliseconds", "type": "long", "default": 0, "doc": "An upper bound of the shortest time for which the task ran before one of those crashes."},
                     {"name": "lease", "type": ["null", "string"], "default": null, "doc": "The lease of the current attempt, if a worker started it from a record that may have been a redelivery."},
                     {"name": "progress", "type": ["null", "string"], "default": null, "doc": "The latest progress message of the step's activity."},
-                    {"name": "checkpoint", "type": ["null", "string"], "default": null, "doc": "The latest checkpoint of the step's activity, as JSON."}
+                    {"name": "checkpoint", "type": ["null", "string"], "default": null, "doc": "The latest checkpoint of the step's activity, as JSON."},
+                    {"name": "postponements", "type": "int", "default": 0, "doc": "The number of the attempts that a worker has postponed without running the task."}
                   ]}}, "default": []},
                 {"name": "unreadSignals", "type": {"type": "array", "items": {
                   "type": "record", "name": "UnreadSignal", "doc": "A signal that no step has received yet.", "fields": [
@@ -516,6 +517,8 @@ package struct PendingStep: AvroSerializable {
     package var progress: String?
     /// The latest checkpoint of the step's activity, as JSON.
     package var checkpoint: String?
+    /// The number of the attempts that a worker has postponed without running the task.
+    package var postponements: Int32
 
     package init(
         number: Int32,
@@ -533,7 +536,8 @@ package struct PendingStep: AvroSerializable {
         crashMilliseconds: Int64 = 0,
         lease: String? = nil,
         progress: String? = nil,
-        checkpoint: String? = nil
+        checkpoint: String? = nil,
+        postponements: Int32 = 0
     ) {
         self.number = number
         self.name = name
@@ -551,6 +555,7 @@ package struct PendingStep: AvroSerializable {
         self.lease = lease
         self.progress = progress
         self.checkpoint = checkpoint
+        self.postponements = postponements
     }
 
     package init(from reader: inout AvroReader) throws(AvroError) {
@@ -570,6 +575,7 @@ package struct PendingStep: AvroSerializable {
         lease = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
         progress = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
         checkpoint = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
+        postponements = try reader.readInt()
     }
 
     package func write(to writer: inout AvroWriter) {
@@ -589,6 +595,7 @@ package struct PendingStep: AvroSerializable {
         writer.writeOptional(lease, nullBranch: 0) { writer, value in writer.writeString(value) }
         writer.writeOptional(progress, nullBranch: 0) { writer, value in writer.writeString(value) }
         writer.writeOptional(checkpoint, nullBranch: 0) { writer, value in writer.writeString(value) }
+        writer.writeInt(postponements)
     }
 
     package init(resolving value: AvroValue) throws(AvroError) {
@@ -608,6 +615,7 @@ package struct PendingStep: AvroSerializable {
         lease = try value.field("lease") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
         progress = try value.field("progress") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
         checkpoint = try value.field("checkpoint") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
+        postponements = try value.field("postponements") { value throws(AvroError) in try value.intValue() }
     }
 }
 

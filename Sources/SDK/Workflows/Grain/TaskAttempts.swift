@@ -66,7 +66,7 @@ struct TaskAttempts {
                 countsOutages: policy.countsOutages,
                 nonRetryableErrors: policy.nonRetryableErrors.map(\.rawValue).sorted(), priority: workflow.priority,
                 fairnessKey: workflow.fairnessKey, crashes: step.crashes, crashMilliseconds: step.crashMilliseconds,
-                kind: request.taskKind.rawValue),
+                kind: request.taskKind.rawValue, postponements: step.postponements),
             to: .agentTasks(for: turn.workflows.routes[request.target]?.pool ?? .default), key: turn.key)
     }
 
@@ -97,7 +97,7 @@ struct TaskAttempts {
         } else {
             outcome = .failure(OrchestraError(step.kind.failureCode, reason, causeCode: result.errorCode))
         }
-        let work = StepCompletion.Work(result, step: Int(step.number))
+        let work = StepCompletion.Work(result, of: step)
         var completion = StepCompletion(step.name, at: turn.now, outcome, work: work)
         completion.privateValue = result.privateOutput
         return .completes(completion)
@@ -125,6 +125,7 @@ struct TaskAttempts {
             step.attempts = result.attempts
             step.failures = failures
             step.retryAt = retryAt
+            if result.errorCode == OrchestraError.Code.taskPostponed.rawValue { step.postponements += 1 }
             if isCrash {
                 let time = max(result.finishedAt.duration(since: result.startedAt).wholeMilliseconds, 0)
                 step.crashMilliseconds = step.crashes == 0 ? time : min(step.crashMilliseconds, time)
@@ -178,12 +179,14 @@ struct TaskAttempts {
 }
 
 extension StepCompletion.Work {
-    fileprivate init(_ result: AgentResult, step: Int) {
+    fileprivate init(_ result: AgentResult, of step: PendingStep) {
         self.init(
-            worker: result.worker, attempts: Int(result.attempts), startedAt: result.startedAt.millisecondsSinceEpoch,
+            worker: result.worker, attempts: Int(result.attempts) - Int(step.postponements),
+            startedAt: result.startedAt.millisecondsSinceEpoch,
             finishedAt: result.finishedAt.millisecondsSinceEpoch, model: result.model,
             functions: result.functions.map {
-                StepCompletion.FunctionCall(step: step, plugin: $0.plugin, function: $0.function, output: $0.output)
+                StepCompletion.FunctionCall(
+                    step: Int(step.number), plugin: $0.plugin, function: $0.function, output: $0.output)
             })
     }
 }

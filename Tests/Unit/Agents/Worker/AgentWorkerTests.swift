@@ -50,6 +50,35 @@ struct AgentWorkerTests {
         }
     }
 
+    @Test("a tenant's excess tasks are postponed, and a task behind them runs")
+    func aTenantsExcessTasksArePostponed() async throws {
+        try await WorkerCluster.with { cluster in
+            var configuration = cluster.configuration()
+            configuration.limits = TaskBoard.Limits(waitingBytes: 20_000)
+            let mayFinish = Promise<Void>()
+            let agent = Agent("test", description: "") { context in
+                if context.input == "wait" { try await mayFinish.value() }
+                return "attempt \(context.attempt)"
+            }
+            var tasks = (0..<100).map { cluster.task("~big~\($0)", input: "wait") } + [cluster.task("~small~0")]
+            for index in tasks.indices { tasks[index].workflow = "W" }
+            tasks[100].attempts = 2
+            tasks[100].postponements = 2
+            try await cluster.withWorker(configuration, agents: [agent]) { _ in
+                try await cluster.send(tasks, partition: 0)
+                _ = try await cluster.read("agent-results", "the other tenant's result") { records in
+                    records.contains { $0.key == Bytes("~small~0".utf8) }
+                }
+                mayFinish.finish(.success(()))
+                let results = try await cluster.results(tasks.count)
+                #expect(results["~small~0"]?.output == "attempt 1")
+                let postponed = results.values.filter { $0.errorCode == "taskPostponed" }
+                #expect(postponed.count > 50)
+                #expect(postponed.allSatisfy { $0.retryAfterMilliseconds ?? 0 >= 5_000 && !$0.countsAsAttempt })
+            }
+        }
+    }
+
     @Test("a worker rejects the topics of another cluster")
     func foreignCluster() async throws {
         try await WorkerCluster.with { cluster in

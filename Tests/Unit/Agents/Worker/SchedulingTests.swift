@@ -114,24 +114,24 @@ struct SchedulingTests {
             ConsumedRecord(topicPartition: place, offset: offset, timestamp: now, key: nil, value: []), task: task)
     }
 
-    /// Finishes the tickets that the worker returns, and returns their number.
-    private func finishReturnedTickets(on board: inout TaskBoard) -> Int {
+    /// Finishes the tickets that the worker postpones, and returns their number.
+    private func finishPostponedTickets(on board: inout TaskBoard) -> Int {
         var count = 0
         while let ticket = board.dequeue() {
-            #expect(ticket.isReturned)
+            #expect(ticket.isPostponed)
             board.finish(ticket, isDone: true)
             count += 1
         }
         return count
     }
 
-    @Test("a tenant that fills its share of the queues gets its further tasks back, and reading continues")
-    func aTenantsQueuedTasksDoNotPauseAWorker() {
+    @Test("reading resumes as soon as a tenant's excess tasks are postponed, although none of its tasks has run")
+    func aTenantsQueuedTasksDoNotKeepAWorkerPaused() {
         var board = TaskBoard(limits: .init(waitingBytes: 60_000), agents: ["a": 2])
         board.assign([TopicPartition(topic: "t", partition: 0)])
         for offset: Int64 in 0..<200 { add(taskOf: "~big~w", at: offset, to: &board) }
         #expect(!board.pausing().pause.isEmpty)
-        #expect(finishReturnedTickets(on: &board) == 125)
+        #expect(finishPostponedTickets(on: &board) == 125)
         #expect(!board.pausing().resume.isEmpty)
 
         add(taskOf: "~small~w", at: 200, to: &board)
@@ -154,14 +154,14 @@ struct SchedulingTests {
             _ = board.dequeue(for: "a")
         }
         add(taskOf: "~big~w", at: 0, to: &board)
-        var returnedCount = 0
+        var postponedCount = 0
         for offset: Int64 in 1...100 {
             add(taskOf: "~small~w", at: offset, to: &board)
             let ticket = board.dequeue(for: "a")
             board.finish(try #require(ticket), isDone: true)
-            returnedCount += finishReturnedTickets(on: &board)
+            postponedCount += finishPostponedTickets(on: &board)
             #expect(board.pausing().pause.isEmpty)
         }
-        #expect(returnedCount == 1)
+        #expect(postponedCount == 1)
     }
 }

@@ -41,7 +41,7 @@ import Testing
     private func finish(
         _ bench: PartitionBench, task: String, workflow: String = "w", outcome: AgentOutcome = .succeeded,
         output: String = "done",
-        error: String? = nil, attempts: Int32 = 1, retryAfter: Duration? = nil
+        error: String? = nil, attempts: Int32 = 1, retryAfter: Duration? = nil, code: OrchestraError.Code? = nil
     ) throws {
         let now = bench.clock.wall
         let result = AgentResult(
@@ -49,7 +49,7 @@ import Testing
             output: output,
             functions: [FunctionOutput(plugin: "Text", function: "Statistics", output: "3 words")], error: error,
             model: "local", attempts: attempts, startedAt: now, finishedAt: now,
-            retryAfterMilliseconds: retryAfter?.wholeMilliseconds)
+            retryAfterMilliseconds: retryAfter?.wholeMilliseconds, errorCode: code?.rawValue)
         bench.log.append(
             ProducerRecord(
                 topic: Topics.agentResults, partition: 0, key: Bytes(workflow.utf8),
@@ -281,6 +281,28 @@ import Testing
             #expect(try pause(bench) == .seconds(40))
             bench.clock.advance(.seconds(40))
             try await eventually("the task is retried") { try tasks(bench).count == 2 }
+        }
+    }
+
+    @Test func aPostponedTaskIsPublishedAgainWithoutUsingAnAttempt() async throws {
+        let bench = try bench()
+        try start(bench, "two-steps")
+        try await bench.serve { bench in
+            try await bench.idle()
+            for _ in 0..<2 {
+                try finish(bench, task: "w/0", outcome: .failed, retryAfter: .seconds(10), code: .taskPostponed)
+            }
+            try await bench.idle()
+            bench.clock.advance(.seconds(10))
+            try await eventually("the task is published again") { try tasks(bench).count == 2 }
+            let published = try tasks(bench)
+            #expect(published.map(\.postponements) == [0, 1])
+            #expect(published[1].attemptsLeft == published[0].attemptsLeft)
+            try finish(bench, task: "w/0", attempts: 2)
+            try await bench.idle()
+            let workflow = try OrchestraClient(handler: bench).grain(WorkflowGrain.self, key: "w")
+            let document = try await workflow.query(GetDocument(untilFinished: false)).value
+            #expect(try JSONValue(parsing: document.bytes)["steps"]?.arrayValue?.first?["attempts"] == 1)
         }
     }
 
