@@ -48,6 +48,8 @@ public struct Turn: Sendable {
 
     /// The encoded approval decisions that the children of a workflow inherit after a reset or a fork.
     package var childDecisions: String?
+    /// The users whose data a workflow has copied. The workflows that it starts can have that data too.
+    package var childCopiedUsers: [String] = []
     package var environment: TurnEnvironment
     package var calls: TurnCalls?
     package var lists: TurnLists

@@ -42,7 +42,7 @@ extension Turn {
             workflowId: id, workflow: workflow, input: input.text, acceptedAt: now, gateway: "",
             traceParent: traceParent(ofStep: parent), inputIsJSON: input.isJSON, parent: parent.description,
             caller: identity.recorded, priority: childScheduling.priority, fairnessKey: childScheduling.fairnessKey,
-            pastDecisions: childDecisions)
+            pastDecisions: childDecisions, copiedUsers: childCopiedUsers)
         try append(
             OutgoingRecord(
                 topic: Topics.workflowStartEvents, key: resolve(id, acrossTenants: true),

@@ -319,6 +319,10 @@ public struct WorkflowContext: Sendable {
                 var start = StartWorkflow(workflow: workflow, input: input, isChecked: true)
                 start.priority = turn.childScheduling.priority
                 start.fairnessKey = turn.childScheduling.fairnessKey
+                // In another tenant, the same names belong to other users.
+                if Tenant(owning: child.key) == Tenant(owning: turn.key), !turn.childCopiedUsers.isEmpty {
+                    start.copiedUsers = Set(turn.childCopiedUsers)
+                }
                 if isScheduled {
                     start.schedule = turn.key
                     try turn.append(child.description, to: WorkflowErasure.children)

@@ -133,7 +133,7 @@ public struct StartWorkflow: GrainCommand {
     var requesters: Set<String>?
     /// For a fork, whether another user's text has reached the original.
     var hasForeignInput: Bool?
-    /// For a fork, the requester ids of the users whose data the original has.
+    /// For a fork and the workflows that it starts, the requester ids of the users whose data the original has.
     var copiedUsers: Set<String>?
     /// The id of the schedule that starts the workflow, and whose deletion deletes it.
     var schedule: String?

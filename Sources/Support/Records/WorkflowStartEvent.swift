@@ -28,7 +28,8 @@ public struct WorkflowStartEvent: AvroRecord {
             {"name": "caller", "type": ["null", "string"], "default": null, "doc": "The identity that started the workflow, as a JSON object. Other producers leave it null, and the workflow runs as the configured service identity."},
             {"name": "priority", "type": "int", "default": 0, "doc": "The priority that the workflow has unless it sets its own: 1 is high, 0 is normal and -1 is low."},
             {"name": "fairnessKey", "type": "string", "default": "", "doc": "The fairness key that the workflow has unless it sets its own."},
-            {"name": "pastDecisions", "type": ["null", "string"], "default": null, "doc": "For a child of a workflow that was reset or forked, the earlier approval decisions as a JSON array. Other producers leave it null."}
+            {"name": "pastDecisions", "type": ["null", "string"], "default": null, "doc": "For a child of a workflow that was reset or forked, the earlier approval decisions as a JSON array. Other producers leave it null."},
+            {"name": "copiedUsers", "type": {"type": "array", "items": "string"}, "default": [], "doc": "For a child, the requester ids of the other users whose data its parent has copied. Deleting one of them deletes the child and its forks."}
           ]
         }
         """#
@@ -63,6 +64,9 @@ public struct WorkflowStartEvent: AvroRecord {
     /// For a child of a workflow that was reset or forked, the earlier approval decisions as a JSON array. Other
     /// producers leave it null.
     public var pastDecisions: String?
+    /// For a child, the requester ids of the other users whose data its parent has copied. Deleting one of them deletes
+    /// the child and its forks.
+    public var copiedUsers: [String]
 
     public init(
         workflowId: String,
@@ -78,7 +82,8 @@ public struct WorkflowStartEvent: AvroRecord {
         caller: String? = nil,
         priority: Int32 = 0,
         fairnessKey: String = "",
-        pastDecisions: String? = nil
+        pastDecisions: String? = nil,
+        copiedUsers: [String] = []
     ) {
         self.workflowId = workflowId
         self.workflow = workflow
@@ -94,6 +99,7 @@ public struct WorkflowStartEvent: AvroRecord {
         self.priority = priority
         self.fairnessKey = fairnessKey
         self.pastDecisions = pastDecisions
+        self.copiedUsers = copiedUsers
     }
 
     public init(from reader: inout AvroReader) throws(AvroError) {
@@ -111,6 +117,7 @@ public struct WorkflowStartEvent: AvroRecord {
         priority = try reader.readInt()
         fairnessKey = try reader.readString()
         pastDecisions = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
+        copiedUsers = try reader.readArray { (reader: inout AvroReader) throws(AvroError) in try reader.readString() }
     }
 
     public func write(to writer: inout AvroWriter) {
@@ -128,6 +135,7 @@ public struct WorkflowStartEvent: AvroRecord {
         writer.writeInt(priority)
         writer.writeString(fairnessKey)
         writer.writeOptional(pastDecisions, nullBranch: 0) { writer, value in writer.writeString(value) }
+        writer.writeArray(copiedUsers) { writer, value in writer.writeString(value) }
     }
 
     public init(resolving value: AvroValue) throws(AvroError) {
@@ -145,5 +153,6 @@ public struct WorkflowStartEvent: AvroRecord {
         priority = try value.field("priority") { value throws(AvroError) in try value.intValue() }
         fairnessKey = try value.field("fairnessKey") { value throws(AvroError) in try value.stringValue() }
         pastDecisions = try value.field("pastDecisions") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.stringValue() } }
+        copiedUsers = try value.field("copiedUsers") { value throws(AvroError) in try value.arrayValue { value throws(AvroError) in try value.stringValue() } }
     }
 }

@@ -210,6 +210,16 @@ class TestProvenance(ChannelCase):
         body = {"model": "scribe", "input": "Go on.", "previous_response_id": fork}
         assert self.boss.send("POST", "/v1/responses", body)[0] == 403
 
+    def test_deleting_a_user_reaches_the_fork_of_a_forks_child(self):
+        id = self.ada.start("Delegate", {"agent": "clerk", "text": "My secret."})
+        self.ada.finish(id)
+        fork = self.boss.call("POST", f"/v1/workflows/{quote(id)}/fork", {"from": "answer"})["workflowId"]
+        self.boss.finish(fork)
+        copy = self.boss.call("POST", f"/v1/workflows/{quote(fork)}.0/fork", {"from": "model 1"})["workflowId"]
+        self.boss.finish(copy)
+        self.boss.finish(self.boss.call("DELETE", "/v1/users/ada")["workflowId"])
+        assert self.boss.send("GET", f"/v1/workflows/{quote(copy)}")[0] == 404
+
     def test_text_that_reaches_a_child_suspends_the_users_own_memory(self):
         self.ada.call("POST", "memories", {"text": "My salary is 123456."})
         id = self.ask("personal", 'use ask_clerk {"input": "hold private"}')

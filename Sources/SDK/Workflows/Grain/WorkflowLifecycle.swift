@@ -159,7 +159,8 @@ extension WorkflowGrain {
         let ownerDigest = owner.ownerID.map { shortDigest(of: $0).prefix(4) } ?? ""
         workflow.runID = String(turn.now.millisecondsSinceEpoch, radix: 36) + ownerDigest
         workflow.access = WorkflowAccess(
-            owner: owner, requesters: command?.requesters ?? [], copiedUsers: command?.copiedUsers ?? [])
+            owner: owner, requesters: command?.requesters ?? [],
+            copiedUsers: command?.copiedUsers ?? Set(event.copiedUsers))
         if let command, command.origin != nil { try workflow.access.recordFork(ofWorkOf: command.originalOwnerID) }
         if command?.hasForeignInput == true { try workflow.access.markForeignInput() }
         workflow.parent = event.parent.flatMap { StepID($0) }

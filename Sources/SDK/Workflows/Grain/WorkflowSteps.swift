@@ -78,6 +78,7 @@ struct WorkflowSteps: Sendable {
         var step = PendingStep(
             number: Int32(request.number), name: request.name, kind: request.kind, entry: entry, dueAt: deadline)
         if request.mayHaveChild(after: nil) { turn.childDecisions = try workflow.approvals.decisionsForChild(turn) }
+        turn.childCopiedUsers = workflow.access.copiedUsers
         if let result = try command.act?(&turn, request.number) { return Payload(text: result, isJSON: false) }
         switch request.kind {
         case .activity, .agent:
