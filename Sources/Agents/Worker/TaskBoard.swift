@@ -11,8 +11,9 @@ package import OrchestraRecords
 /// A partition is paused if its offset window is full. All partitions are paused if every queue is full or the queued
 /// records use too much memory. The caller must call ``pausing()`` after every change.
 ///
-/// The workflows of one tenant must not cause such a pause. If their tasks use three quarters of the memory, or hold
-/// back an offset for too long, the worker *postpones* them: it tells their workflows to publish them again later.
+/// If the tasks of one tenant's workflows use three quarters of the memory, or hold back an offset for too long, the
+/// worker *postpones* them: it tells their workflows to publish them again later. Such tasks then cause a pause only if
+/// they arrive faster than the worker can postpone them.
 ///
 /// A rebalance often revokes a partition and then assigns it to the same worker. A task that is still running is not
 /// started again. Its redelivered record finishes when the existing run does.

@@ -22,7 +22,7 @@ package struct Subscription: Codable, Sendable {
 
     /// Returns the subscription as a caller may see it.
     ///
-    /// Whoever knows a webhook's URL can often read what it has received, so the URL needs the subscriber's rights.
+    /// A webhook's URL often gives access to its deliveries, so the caller needs the subscriber's rights to see it.
     func shown(to caller: Caller) -> Subscription {
         guard caller.authority == .user, !Subscriber(caller).covers(subscriber) else { return self }
         var shown = self

@@ -202,7 +202,7 @@ class TestSessionAttack(ChannelCase):
         lead, member = self.user("lead", READ, ["lead"]), self.user("member", groups=["lead"])
         url = self.receiver.hook().url
         lead.group("lead").subscribe("approval.*", url=url)
-        # Whoever knows a URL can often post to the receiver, or read what it has received.
+        # A member who knows the URL can often post to the receiver, or read what it has received.
         assert url in str(lead.group("lead").call("GET", "subscriptions"))
         shown = str(member.group("lead").call("GET", "subscriptions"))
         assert url not in shown

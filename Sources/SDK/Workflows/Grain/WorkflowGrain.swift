@@ -272,7 +272,7 @@ public struct WorkflowGrain: Grain {
         if hasText { try workflow.access.recordInput(from: caller) }
         switch try turn.request(of: step)?.approval?.rule {
         case .requesterOnly:
-            // If the work has no authenticated requester, the user who confirms it stands in for one.
+            // If the work has no authenticated requester, the user who confirms it becomes its requester.
             try workflow.access.addRequester(caller)
         case .requesterMayApprove:
             // Such a request, like the turn of a person in a team, asks for input instead of a second person's consent.

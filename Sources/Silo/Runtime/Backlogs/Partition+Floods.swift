@@ -40,8 +40,8 @@ extension Partition {
 
     /// Makes room in a full input buffer by dropping the records of flooding tenants that have a backlog.
     ///
-    /// Of consecutive dropped records in one topic, the last one stays as a placeholder without a value. Shared batches
-    /// skip it like any record of a backlog, and their offsets advance past it.
+    /// A placeholder without a value replaces consecutive dropped records of one topic. Shared batches skip it like any
+    /// record of a backlog, and their offsets advance past it.
     mutating func dropFloods() {
         guard !hasCapacity, !backlogs.isEmpty else { return }
         let tenants = floodingTenants.intersection(backlogs.tenants)

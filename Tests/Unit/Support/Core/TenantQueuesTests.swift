@@ -16,6 +16,7 @@ import Testing
         }
         await hasStarted.value()
 
+        // The task is unstructured, so that the test can cancel it alone.
         let cancelled = Task { await queues.runUnlessCancelled(for: busy) { "ran" } }
         cancelled.cancel()
         #expect(await cancelled.value == nil)
@@ -38,6 +39,7 @@ import Testing
         }
         await hasStarted.value()
 
+        // The task is unstructured, so that the test can cancel it alone.
         let second = Task { try await queues.run(for: tenant, user: "mallory") { "ran" } }
         second.cancel()
         await #expect(throws: CancellationError.self) { try await second.value }

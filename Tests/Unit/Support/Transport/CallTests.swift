@@ -307,6 +307,7 @@ import Testing
         }
         try await withServer(handler) { _, port in
             try await withClient(port) { client in
+                // These tasks are unstructured, because the test awaits the last call before the others.
                 let calls = (0..<500).map { _ in Task { try await client.handle(request(key: "~evil~a")) } }
                 let last = Task { try await client.handle(request(key: "~acme~a")) }
                 try await eventually("all calls are waiting") {
