@@ -30,6 +30,7 @@ struct TaskRunner: Sendable {
     private static let longQueueTime = Duration.seconds(1)
     private static let retryDelay = Duration.seconds(1)
     private static let firstPostponement = Duration.seconds(10)
+    private static let longestPostponement = Duration.seconds(320)
 
     let configuration: AgentWorkerConfiguration
     let execution: TaskExecution
@@ -97,10 +98,12 @@ struct TaskRunner: Sendable {
         metrics.postponedTasks.increment()
         var result = execution.interruptedResult(task, "The tenant has too many tasks that are waiting for a worker.")
         result.errorCode = OrchestraError.Code.taskPostponed.rawValue
-        let backoff = TaskRunner.firstPostponement * (1 << min(max(task.postponements, 0), 5))
-        let delay = min(backoff, max(task.deadline.duration(since: .now) / 4, .zero))
+        let timeLeft = max(task.deadline.duration(since: .now), .zero)
+        var backoff = Backoff(
+            minimum: TaskRunner.firstPostponement, maximum: min(TaskRunner.longestPostponement, timeLeft / 4),
+            failures: Int(task.postponements))
         // The jitter keeps thousands of tasks from coming back at once.
-        result.retryAfterMilliseconds = (delay * Double.random(in: 0.5...1)).wholeMilliseconds
+        result.retryAfterMilliseconds = backoff.nextWithJitter().wholeMilliseconds
         return (result, nil)
     }
 
