@@ -144,7 +144,7 @@ struct WorkflowJournal {
     ///
     /// - Returns: The run and the version of its function.
     /// - Throws: ``OrchestraError`` if the catalog does not have the function, or if the input cannot be decoded.
-    ///   The code is ``SiloBlobs/memoryExhausted`` if the silo has no memory for the input now.
+    ///   The code is `memoryExhausted` if the silo has no memory for the input now.
     func begin(
         _ name: String, id: String, _ catalog: WorkflowCatalog
     ) throws(OrchestraError) -> (run: WorkflowRun, version: Int) {

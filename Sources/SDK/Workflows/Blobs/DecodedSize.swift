@@ -19,7 +19,7 @@ extension BlobMemoryBudget.Account {
     /// - Parameters:
     ///   - value: The value that is about to be decoded.
     ///   - counted: The number of its bytes that the account has already counted.
-    /// - Throws: ``OrchestraError`` with ``SiloBlobs/memoryExhausted`` if other accounts must close first, or with
+    /// - Throws: ``OrchestraError`` with `memoryExhausted` if other accounts must close first, or with
     ///   `tooLarge` if the account would exceed its limit.
     func reserveForDecoding(_ value: Payload, counted: Int = 0) throws(OrchestraError) {
         let size = value.decodedSize - counted

@@ -9,10 +9,7 @@ package final class SiloBlobs: Sendable {
     /// The time for which a workflow's function retries an unavailable store before the workflow is suspended.
     private static let retryTime = Duration.seconds(20)
 
-    /// The code with which a run stops if the budget has no room for a value. The run must not wait, because it
-    /// would keep its thread and its other values. It is dropped and replayed later instead.
-    static let memoryExhausted = OrchestraError.Code(rawValue: "blobMemoryExhausted")
-    static let memoryExhaustedError = OrchestraError(memoryExhausted, "The silo has no memory left for large values.")
+    static let memoryExhaustedError = OrchestraError(.memoryExhausted, "The silo has no memory left for large values.")
 
     /// The time for which a blob without references is kept.
     let gracePeriod: Duration
@@ -148,7 +145,7 @@ extension WorkflowContext {
         guard BlobReference(payload.text) != nil else { return resolved }
         do throws(OrchestraError) {
             try run.loadedValues.reserveForDecoding(resolved, counted: resolved.text.utf8.count)
-        } catch  where error.code == SiloBlobs.memoryExhausted {
+        } catch  where error.code == .memoryExhausted {
             throw run.suspend(for: error)
         }
         return resolved

@@ -90,7 +90,7 @@ struct RunSupervisor: Sendable {
             version = Int32(started.version)
             live = CachedRun(started.run)
             return live?.claim()
-        } catch  where error.code == SiloBlobs.memoryExhausted {
+        } catch  where error.code == .memoryExhausted {
             postpone(turn)
             return nil
         } catch {

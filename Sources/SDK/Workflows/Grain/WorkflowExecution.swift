@@ -179,7 +179,7 @@ struct WorkflowExecution: Sendable {
             switch progress.state {
             case .ended(let result) where !hasMore:
                 return isCancelled ? .cancelled : .returned(result)
-            case .suspended(let error) where error.code == SiloBlobs.memoryExhausted:
+            case .suspended(let error) where error.code == .memoryExhausted:
                 supervisor.postpone(turn)
                 return nil
             case .suspended(let error):

@@ -367,3 +367,9 @@ struct RunEvicted: Error, CustomStringConvertible {
 
 /// The error that the pending steps of a conversation throw when a new message interrupts it.
 package struct StepInterrupted: Error {}
+
+extension OrchestraError.Code {
+    /// The code with which a run stops if the silo has no memory for it. The run must not wait, because it would keep
+    /// its thread and the memory that it already has. It is dropped and replayed later instead.
+    static let memoryExhausted = OrchestraError.Code(rawValue: "memoryExhausted")
+}

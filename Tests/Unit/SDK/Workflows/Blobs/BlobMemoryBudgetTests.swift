@@ -79,7 +79,7 @@ import Testing
         }
         let withinShareAndOverdrawn = try [begin("~evil~1"), begin("~evil~2")]
         let error = #expect(throws: OrchestraError.self) { try begin("~evil~3") }
-        #expect(error?.code == SiloBlobs.memoryExhausted)
+        #expect(error?.code == .memoryExhausted)
         _ = try begin("~acme~1")
         withExtendedLifetime(withinShareAndOverdrawn) {}
     }
@@ -96,7 +96,7 @@ import Testing
         let attempts = Mutex(0)
         _ = SiloBlobs().transfer(for: "~evil~large", on: nil) { _ throws(OrchestraError) in
             attempts.withLock { $0 += 1 }
-            throw OrchestraError(SiloBlobs.memoryExhausted, "There is no memory.")
+            throw OrchestraError(.memoryExhausted, "There is no memory.")
         }
         #expect(attempts.withLock { $0 } == 1)
     }
