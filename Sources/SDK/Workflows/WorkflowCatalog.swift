@@ -23,6 +23,7 @@ package final class WorkflowCatalog: Sendable {
     let alwaysReplays: Bool
     package let blobs: SiloBlobs
     let observer: (any WorkflowObserver)?
+    let taskWindow = TaskWindow()
 
     /// Creates a catalog.
     ///

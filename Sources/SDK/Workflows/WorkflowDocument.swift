@@ -78,6 +78,7 @@ struct WorkflowDocument {
             startedAt: end?.work.map { Timestamp(millisecondsSinceEpoch: $0.startedAt) },
             finishedAt: end.map { Timestamp(millisecondsSinceEpoch: $0.at) },
             error: end?.failure?.message ?? waiting?.lastFailure, progress: waiting?.progress, model: end?.work?.model)
+        if waiting?.isHeldBack == true { step.progress = "The tenant has too many tasks in flight." }
         if request.kind.isTask { step.task = request.taskKind.rawValue }
         if let value = end?.value {
             if outputs.contains(request.name) {

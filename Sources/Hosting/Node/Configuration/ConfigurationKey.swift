@@ -1,4 +1,5 @@
 import OrchestraCore
+import OrchestraGrains
 import OrchestraTransport
 
 /// A configuration key: its name, its allowed values, and the commands that read it.
@@ -99,13 +100,6 @@ extension ConfigurationKey where Value == Int {
             allowed: "an integer from \(range.lowerBound) to \(range.upperBound)", usedBy: usedBy, help: help
         ) { Int($0).flatMap { range.contains($0) ? $0 : nil } }
     }
-}
-
-/// A limit for every tenant, with exceptions for individual tenants.
-struct PerTenant: Sendable {
-    /// The limit of tenants that are not named, or `nil` to keep the default.
-    var standard: Int?
-    var byName: [String: Int] = [:]
 }
 
 extension ConfigurationKey where Value == PerTenant {

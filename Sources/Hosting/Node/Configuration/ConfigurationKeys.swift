@@ -185,6 +185,10 @@ package struct ConfigurationKeys: Sendable {
         "quota.tenant.schedules", example: "100,acme=5000", usedBy: ["up", "silo"],
         help: "The number of active schedules that each tenant may have. The default is one for every 2 MiB of "
             + "silo.disk.limit.bytes, and at least 10.")
+    let tenantTasks = ConfigurationKey<PerTenant>.perTenant(
+        "quota.tenant.tasks", example: "1000,acme=10000", usedBy: ["up", "silo"],
+        help: "The number of tasks that each tenant may have in flight on one silo. A task counts until its result "
+            + "arrives, for at most 10 seconds. Further tasks wait in their workflows. The default is 1000.")
     package let gatewayListen = ConfigurationKey<HostAndPort>.address(
         "gateway.listen", default: "127.0.0.1:8080", usedBy: ["up", "gateway"],
         help: "The address on which a gateway serves the HTTP API.")

@@ -28,7 +28,7 @@ extension ResolvedConfiguration {
             gracePeriod: min(
                 self[ConfigurationKeys.blobsGracePeriod],
                 (optional(ConfigurationKeys.purgeTime) ?? Topics.defaultPurgeTime) / 6),
-            quota: { quotas.byName[$0] ?? quotas.standard ?? 10 << 30 },
+            quota: { quotas[$0] ?? 10 << 30 },
             memoryLimit: self[ConfigurationKeys.blobsMemoryBytes])
     }
 }

@@ -136,12 +136,9 @@ extension Node {
 extension TenantQuotas {
     fileprivate init(_ configuration: ResolvedConfiguration) {
         self.init()
-        let storage = configuration.optional(ConfigurationKeys.tenantBytes) ?? PerTenant()
-        let counts = configuration.optional(ConfigurationKeys.tenantSchedules) ?? PerTenant()
-        bytes = storage.standard
-        bytesByTenant = storage.byName
-        schedules = counts.standard
-        schedulesByTenant = counts.byName
+        bytes = configuration.optional(ConfigurationKeys.tenantBytes) ?? PerTenant()
+        schedules = configuration.optional(ConfigurationKeys.tenantSchedules) ?? PerTenant()
+        tasks = configuration.optional(ConfigurationKeys.tenantTasks) ?? PerTenant()
     }
 }
 

@@ -2,28 +2,43 @@ package import OrchestraCore
 
 /// The limits that keep one tenant from using up a cluster. Callers without a tenant have none.
 package struct TenantQuotas: Sendable, Hashable {
-    /// The bytes of state that each tenant may have on one silo. `nil` means a quarter of the silo's limit.
-    package var bytes: Int?
-    /// The number of active schedules of each tenant in the cluster. `nil` means one for every 2 MiB of the silo's
+    /// The bytes of state that each tenant may have on one silo. The default is a quarter of the silo's limit.
+    package var bytes = PerTenant()
+    /// The number of active schedules of each tenant in the cluster. The default is one for every 2 MiB of the silo's
     /// limit, and at least 10.
-    package var schedules: Int?
-    /// The limits of individual tenants, by name. They take precedence.
-    package var bytesByTenant: [String: Int] = [:]
-    package var schedulesByTenant: [String: Int] = [:]
+    package var schedules = PerTenant()
+    /// The number of tasks that each tenant may have in flight on one silo. The default is 1,000.
+    package var tasks = PerTenant()
 
     package init() {}
 }
 
+/// A limit for all tenants, with exceptions for individual ones.
+package struct PerTenant: Sendable, Hashable {
+    /// The limit of tenants that are not named, or `nil` to keep the default.
+    package var standard: Int?
+    package var byName: [String: Int]
+
+    package init(standard: Int? = nil, byName: [String: Int] = [:]) {
+        self.standard = standard
+        self.byName = byName
+    }
+
+    /// The limit of the tenant with a name, or `nil` if the default applies.
+    package subscript(name: String) -> Int? { byName[name] ?? standard }
+}
+
 extension GrainLimits {
     /// Returns the bytes of state that a tenant may have on one silo.
-    package func storageQuota(of tenant: Tenant) -> Int {
-        quotas.bytesByTenant[tenant.name] ?? quotas.bytes ?? maximumSiloStateBytes / 4
-    }
+    package func storageQuota(of tenant: Tenant) -> Int { quotas.bytes[tenant.name] ?? maximumSiloStateBytes / 4 }
 
     /// Returns the number of active schedules that a tenant may have.
     package func scheduleQuota(of tenant: Tenant) -> Int {
-        quotas.schedulesByTenant[tenant.name] ?? quotas.schedules ?? max(maximumSiloStateBytes >> 21, 10)
+        quotas.schedules[tenant.name] ?? max(maximumSiloStateBytes >> 21, 10)
     }
+
+    /// Returns the number of tasks that a tenant may have in flight on one silo.
+    package func taskQuota(of tenant: Tenant) -> Int { quotas.tasks[tenant.name] ?? 1_000 }
 
     /// The largest command from a user that counts as essential, in bytes. A decision with a long note does not.
     package static let maximumEssentialPayload = 2 << 10

@@ -10,10 +10,19 @@ struct PendingSteps: Sendable, Sequence {
     private struct Chunk {
         var steps: [PendingStep] = []
         var names: Set<String> = []
-        /// The earliest retry or deadline among the steps.
-        var nextCheck: Timestamp?
+        var nextDeadline: Timestamp?
+        var nextAttempt: Timestamp?
 
-        mutating func refresh() { nextCheck = steps.lazy.map(\.nextCheck).min() }
+        mutating func include(_ step: PendingStep) {
+            nextDeadline = Swift.min(nextDeadline ?? step.dueAt, step.dueAt)
+            if let retryAt = step.retryAt { nextAttempt = Swift.min(nextAttempt ?? retryAt, retryAt) }
+        }
+
+        mutating func refresh() {
+            nextDeadline = nil
+            nextAttempt = nil
+            for step in steps { include(step) }
+        }
     }
 
     private static let chunkSize = 128
@@ -25,8 +34,25 @@ struct PendingSteps: Sendable, Sequence {
 
     var count: Int { chunks.reduce(0) { $0 + $1.steps.count } }
 
-    /// The time of the earliest retry or deadline.
-    var nextCheck: Timestamp? { chunks.lazy.compactMap(\.nextCheck).min() }
+    /// The earliest deadline of a step.
+    var nextDeadline: Timestamp? { chunks.lazy.compactMap(\.nextDeadline).min() }
+
+    /// The earliest time from which an unpublished task is due. It is in the past if the task waits for room in the
+    /// ``TaskWindow``.
+    var nextAttempt: Timestamp? { chunks.lazy.compactMap(\.nextAttempt).min() }
+
+    /// Returns the steps whose deadlines have passed, in the order of their deadlines.
+    func expired(at now: Timestamp) -> [PendingStep] {
+        chunks.filter { $0.nextDeadline ?? now <= now }.flatMap(\.steps).filter { $0.dueAt <= now }
+            .sorted { ($0.dueAt, $0.number) < ($1.dueAt, $1.number) }
+    }
+
+    /// Returns the steps whose tasks are due to be published.
+    func dueAttempts(at now: Timestamp) -> some Sequence<PendingStep> {
+        let isDue: @Sendable (Timestamp?) -> Bool = { $0.map { $0 <= now } ?? false }
+        return chunks.lazy.filter { isDue($0.nextAttempt) }.flatMap(\.steps)
+            .filter { isDue($0.retryAt) && $0.dueAt > now }
+    }
 
     /// All steps as one array.
     var all: [PendingStep] { chunks.count == 1 ? chunks[0].steps : chunks.flatMap(\.steps) }
@@ -39,7 +65,7 @@ struct PendingSteps: Sendable, Sequence {
         let last = chunks.count - 1
         chunks[last].steps.append(step)
         chunks[last].names.insert(step.name)
-        chunks[last].nextCheck = Swift.min(chunks[last].nextCheck ?? step.nextCheck, step.nextCheck)
+        chunks[last].include(step)
     }
 
     subscript(number number: Int) -> PendingStep? { position(of: number).map { chunks[$0.chunk].steps[$0.index] } }
@@ -72,6 +98,6 @@ struct PendingSteps: Sendable, Sequence {
 }
 
 extension PendingStep {
-    /// The time of the step's next retry or of its deadline, whichever comes first.
-    var nextCheck: Timestamp { min(dueAt, retryAt ?? dueAt) }
+    /// Whether the step's first task has not been published yet, because the ``TaskWindow`` had no room for it.
+    var isHeldBack: Bool { attempts == 0 && retryAt != nil }
 }

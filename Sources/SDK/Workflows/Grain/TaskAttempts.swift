@@ -53,12 +53,19 @@ struct TaskAttempts {
         ids = TaskIDs(of: workflow, key: key)
     }
 
-    /// Publishes the task for the next attempt of a step.
+    /// Returns whether the tenant's ``TaskWindow`` has room for another task of the turn's workflow.
+    static func mayPublish(in turn: Turn) -> Bool {
+        let limit = turn.environment.limits.taskQuota(of: Tenant(owning: turn.key))
+        return turn.workflows.taskWindow.hasRoom(for: turn.key, limit: limit, at: turn.now)
+    }
+
+    /// Publishes the task for the next attempt of a step. Check ``mayPublish(in:)`` first.
     func publish(_ request: StepRequest, step: PendingStep, turn: inout Turn) throws {
         let policy = request.retry ?? .default
+        let id = ids.id(ofStep: Int(step.number))
         try turn.publish(
             AgentTask(
-                taskId: ids.id(ofStep: Int(step.number)), workflowId: turn.key, agent: request.target,
+                taskId: id, workflowId: turn.key, agent: request.target,
                 input: request.input ?? "", createdAt: turn.now, deadline: step.dueAt,
                 traceParent: workflow.tracer.header(ofStep: step.number, key: turn.key), attempts: step.attempts,
                 workflow: workflow.name, caller: try workflow.access.taskCaller(),
@@ -68,6 +75,7 @@ struct TaskAttempts {
                 fairnessKey: workflow.fairnessKey, crashes: step.crashes, crashMilliseconds: step.crashMilliseconds,
                 kind: request.taskKind.rawValue, postponements: step.postponements),
             to: .agentTasks(for: turn.workflows.routes[request.target]?.pool ?? .default), key: turn.key)
+        turn.workflows.taskWindow.add(task: id, of: turn.key, at: turn.now)
     }
 
     /// Returns the pending step that a task is for.

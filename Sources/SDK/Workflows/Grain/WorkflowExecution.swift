@@ -313,9 +313,7 @@ struct WorkflowExecution: Sendable {
     /// Sets the reminder to the earliest time at which something is due.
     func scheduleCheck(_ turn: inout Turn) throws {
         let signalled = supervisor.isBehind ? try signalledSteps(turn) : []
-        let nextStep =
-            signalled.isEmpty
-            ? steps.pending.nextCheck : steps.pending.filter { !signalled.contains($0.number) }.map(\.nextCheck).min()
+        let nextStep = steps.nextCheck(except: signalled, turn: turn)
         let endOfGrace = cancelledAt?.advanced(by: WorkflowExecution.gracePeriod)
         if let next = [supervisor.checkAt, nextStep, endOfGrace].compactMap(\.self).min() {
             try turn.schedule(WorkflowExecution.reminder, at: next)

@@ -213,6 +213,7 @@ public struct WorkflowGrain: Grain {
     private func tasks(_ key: String) -> TaskAttempts { TaskAttempts(of: workflow, key: key) }
 
     private mutating func taskDidEnd(_ result: AgentResult, _ turn: inout Turn) async throws {
+        turn.workflows.taskWindow.remove(task: result.taskId, of: turn.key, at: turn.now)
         let tasks = tasks(turn.key)
         guard let step = tasks.step(ofTask: result.taskId, in: execution.steps.pending), step.kind.isTask else {
             return

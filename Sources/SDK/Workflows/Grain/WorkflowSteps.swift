@@ -7,6 +7,8 @@ struct WorkflowSteps: Sendable {
     /// A reminder that fires later than this indicates that the workflow's partition was unavailable.
     static let usualDelay = Duration.seconds(1)
     private static let expiriesPerTurn = 500
+    /// The time after which a workflow looks again for room in the ``TaskWindow``.
+    private static let pollingDelays = Duration.milliseconds(250)...Duration.seconds(30)
 
     var pending: PendingSteps
     /// The number of steps so far, in all executions. Step numbers are part of the ids of child workflows and approval
@@ -84,7 +86,12 @@ struct WorkflowSteps: Sendable {
         case .activity, .agent:
             // The journal does not record this choice, so a deployment can change it without breaking replay.
             guard let child = turn.workflows.routes[request.target]?.makeChildWorkflow?(request) else {
-                try TaskAttempts(of: workflow, key: turn.key).publish(request, step: step, turn: &turn)
+                // Tasks that are already due come first, or new steps would take all the room that results make.
+                if TaskAttempts.mayPublish(in: turn), pending.nextAttempt.map({ $0 > turn.now }) ?? true {
+                    try TaskAttempts(of: workflow, key: turn.key).publish(request, step: step, turn: &turn)
+                } else {
+                    step.retryAt = turn.now
+                }
                 break
             }
             try turn.startChild(child, step: request.number)
@@ -143,40 +150,64 @@ struct WorkflowSteps: Sendable {
 
     // MARK: Deadlines and retries
 
-    /// Publishes the retries that are due, and returns the completions of the steps whose deadlines have passed.
+    /// Returns the time at which ``handleDue(except:in:turn:)`` must be called next.
+    ///
+    /// - Parameter exempt: The numbers of steps that must not time out.
+    func nextCheck(except exempt: Set<Int32>, turn: Turn) -> Timestamp? {
+        let deadline =
+            exempt.isEmpty ? pending.nextDeadline : pending.filter { !exempt.contains($0.number) }.map(\.dueAt).min()
+        return [deadline, nextPublication(turn)].compactMap(\.self).min()
+    }
+
+    private func nextPublication(_ turn: Turn) -> Timestamp? {
+        guard let due = pending.nextAttempt else { return nil }
+        guard due <= turn.now, !TaskAttempts.mayPublish(in: turn) else { return due }
+        // The workflow's own results start turns, but it must poll for the room that other workflows make. The delay
+        // grows with the wait, so that thousands of waiting workflows cost little.
+        let delays = WorkflowSteps.pollingDelays
+        return turn.now + min(max(turn.now.duration(since: due) / 4, delays.lowerBound), delays.upperBound)
+    }
+
+    /// Publishes the tasks that are due, and returns the completions of the steps whose deadlines have passed.
+    ///
+    /// The work that does not fit into the turn is still due in the next one.
     ///
     /// - Parameter exempt: The numbers of steps that must not time out.
     mutating func handleDue(except exempt: Set<Int32>, in workflow: WorkflowInstance, turn: inout Turn) throws
         -> [HistoryEvent]
     {
-        // After an outage many steps can be due. The function receives their timeouts in the order of their deadlines.
-        let due = pending.filter { $0.nextCheck <= turn.now && !exempt.contains($0.number) }
-            .sorted { ($0.dueAt, $0.number) < ($1.dueAt, $1.number) }
         var events: [HistoryEvent] = []
-        for step in due where events.count < WorkflowSteps.expiriesPerTurn {
-            if step.dueAt <= turn.now {
-                // Each approval request that expires publishes a notification. The others are still due in the next
-                // turn.
-                if step.kind == .approval,
-                    turn.isFull(adding: events.count * WorkflowNotifier.estimatedNotificationSize)
-                {
-                    break
-                }
-                guard let result = try expire(step, of: workflow, turn: &turn) else { continue }
-                events.append(.completion(StepCompletion(step.name, at: turn.now, result)))
-            } else {
-                // The remaining retries are still due in the next turn.
-                guard !turn.isFull() else { break }
-                pending.update(Int(step.number)) {
-                    $0.retryAt = nil
-                    $0.lease = nil
-                }
-                if let request = try turn.request(of: step) {
-                    try TaskAttempts(of: workflow, key: turn.key).publish(request, step: step, turn: &turn)
-                }
+        // After an outage many steps can be due. The function receives their timeouts in the order of their deadlines.
+        for step in pending.expired(at: turn.now) where !exempt.contains(step.number) {
+            guard events.count < WorkflowSteps.expiriesPerTurn else { break }
+            // Each approval request that expires publishes a notification.
+            let notificationBytes = events.count * WorkflowNotifier.estimatedNotificationSize
+            if step.kind == .approval, turn.isFull(adding: notificationBytes) { break }
+            guard let result = try expire(step, of: workflow, turn: &turn) else { continue }
+            events.append(.completion(StepCompletion(step.name, at: turn.now, result)))
+        }
+        return try events + publishDueTasks(of: workflow, turn: &turn)
+    }
+
+    /// Publishes retries and tasks that were held back, while there is room.
+    ///
+    /// - Returns: The failures of the steps whose tasks are too large for a record.
+    private mutating func publishDueTasks(of workflow: WorkflowInstance, turn: inout Turn) throws -> [HistoryEvent] {
+        var failures: [HistoryEvent] = []
+        for step in pending.dueAttempts(at: turn.now) {
+            guard !turn.isFull(), TaskAttempts.mayPublish(in: turn) else { break }
+            pending.update(Int(step.number)) {
+                $0.retryAt = nil
+                $0.lease = nil
+            }
+            guard let request = try turn.request(of: step) else { continue }
+            do {
+                try TaskAttempts(of: workflow, key: turn.key).publish(request, step: step, turn: &turn)
+            } catch let error as OrchestraError where error.code == .tooLarge {
+                failures.append(.completion(StepCompletion(step.name, at: turn.now, .failure(error))))
             }
         }
-        return events
+        return failures
     }
 
     /// Handles a step whose deadline has passed.
@@ -205,9 +236,11 @@ struct WorkflowSteps: Sendable {
             }
         case .activity, .agent:
             let target = try turn.request(of: step)?.target ?? ""
-            let detail =
-                step.lastFailure.map { "Attempt \(step.attempts) failed: \($0)" }
-                ?? "Check that a worker is running, or raise the step's timeout."
+            let advice =
+                step.isHeldBack
+                ? "The tenant had too many tasks in flight. Add workers, or raise the step's timeout or quota.tenant.tasks."
+                : "Check that a worker is running, or raise the step's timeout."
+            let detail = step.lastFailure.map { "Attempt \(step.attempts) failed: \($0)" } ?? advice
             return .failure(
                 OrchestraError(
                     .stepTimedOut,

@@ -47,7 +47,7 @@ final class RecordingEmbeddings: EmbeddingModel {
 
     @Test func tenantOverItsQuotaCanDeleteACollection() async throws {
         var limits = GrainLimits()
-        limits.quotas.bytes = 200_000
+        limits.quotas.bytes.standard = 200_000
         let cluster = try await TestCluster(limits: limits)
         let collection = try cluster.client(as: Caller(tenant: "acme", user: "ada"), canManage: true).knowledge("pets")
         let text = (0..<50).map { "# Cat \($0)\n" + String(repeating: "cat ", count: 200) }.joined(separator: "\n")
