@@ -18,18 +18,23 @@ import Testing
         var unused: Int { answers.withLock { $0.count } }
 
         func handle(_ request: GrainCallRequest) async throws(OrchestraError) -> GrainCallReply {
-            #expect("\(request.grain) \(request.method)" == "workflow/w AwaitsTask")
+            #expect(request.grain.type == "workflow" && request.grain.key.hasSuffix("w"))
+            #expect(request.method == "AwaitsTask")
             let answer = answers.withLock { $0.removeFirst() }
             return GrainCallReply(version: 1, payload: Bytes(try answer.get().utf8))
         }
     }
 
+    private func task(of workflow: String) -> AgentTask {
+        let never = Timestamp(millisecondsSinceEpoch: 0)
+        return AgentTask(
+            taskId: "\(workflow)/0", workflowId: workflow, agent: "a", input: "", createdAt: never, deadline: never)
+    }
+
     private func check(_ owner: Owner, times: Int = 1) async -> [Bool?] {
         let owners = TaskOwners(handler: owner)
-        let never = Timestamp(millisecondsSinceEpoch: 0)
-        let task = AgentTask(taskId: "w/0", workflowId: "w", agent: "a", input: "", createdAt: never, deadline: never)
         var answers: [Bool?] = []
-        for _ in 0..<times { answers.append(await owners.isAwaited(task)) }
+        for _ in 0..<times { answers.append(await owners.isAwaited(task(of: "w"))) }
         return answers
     }
 
@@ -42,5 +47,12 @@ import Testing
         let owner = Owner(.failure(OrchestraError(.unavailable, "no silo is reachable")), .success("false"))
         #expect(await check(owner, times: 3) == [nil, nil, nil])
         #expect(owner.unused == 1)
+    }
+
+    @Test func aTenantsFailedCheckDoesNotSkipTheChecksOfOthers() async {
+        let timeout = OrchestraError(.deadlineExceeded, "the tenant's turns are slow")
+        let owners = TaskOwners(handler: Owner(.failure(timeout), .success("false")))
+        #expect(await owners.isAwaited(task(of: "~evil~w")) == nil)
+        #expect(await owners.isAwaited(task(of: "~acme~w")) == false)
     }
 }
