@@ -13,7 +13,7 @@ package import OrchestraRecords
 ///
 /// If the tasks of one tenant's workflows use three quarters of the memory, or hold back an offset for too long, the
 /// worker *postpones* them: it tells their workflows to publish them again later. Such tasks then cause a pause only if
-/// they arrive faster than the worker can postpone them.
+/// they arrive faster than the worker can postpone them. The silos pace large fan-outs for that reason.
 ///
 /// A rebalance often revokes a partition and then assigns it to the same worker. A task that is still running is not
 /// started again. Its redelivered record finishes when the existing run does.

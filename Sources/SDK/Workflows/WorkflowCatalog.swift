@@ -24,6 +24,7 @@ package final class WorkflowCatalog: Sendable {
     package let blobs: SiloBlobs
     let observer: (any WorkflowObserver)?
     let taskWindow = TaskWindow()
+    let runCache = RunCache()
 
     /// Creates a catalog.
     ///

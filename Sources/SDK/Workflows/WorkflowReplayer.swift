@@ -146,7 +146,7 @@ struct WorkflowJournal {
     /// - Throws: ``OrchestraError`` if the catalog does not have the function, or if the input cannot be decoded.
     ///   The code is `memoryExhausted` if the silo has no memory for the input now.
     func begin(
-        _ name: String, id: String, _ catalog: WorkflowCatalog
+        _ name: String, id: String, _ catalog: WorkflowCatalog, reservation: RunCache.Reservation? = nil
     ) throws(OrchestraError) -> (run: WorkflowRun, version: Int) {
         // The other requesters can change between replays, and the function must not see that.
         let caller = try Caller(encoded: origin.owner).changing { $0.otherRequesters = [] }.visiting(id)
@@ -163,7 +163,7 @@ struct WorkflowJournal {
             validator: ReplayValidator(recorded: steps, settledEvents: origin.settledEvents),
             seed: origin.continuations ^ seed << 32,
             threads: catalog.hasThreads ? .pool(of: Tenant(owning: id)) : nil, watchdog: catalog.watchdog,
-            loadedValues: loadedValues)
+            loadedValues: loadedValues, reservation: reservation)
         run.deliver(events)
         return (run, version)
     }

@@ -9,6 +9,8 @@ package struct TenantQuotas: Sendable, Hashable {
     package var schedules = PerTenant()
     /// The number of tasks that each tenant may have in flight on one silo. The default is 1,000.
     package var tasks = PerTenant()
+    /// The number of pending steps that each tenant's cached workflows may have on one silo. The default is 15,000.
+    package var cachedSteps = PerTenant()
 
     package init() {}
 }
@@ -39,6 +41,9 @@ extension GrainLimits {
 
     /// Returns the number of tasks that a tenant may have in flight on one silo.
     package func taskQuota(of tenant: Tenant) -> Int { quotas.tasks[tenant.name] ?? 1_000 }
+
+    /// Returns the number of pending steps that a tenant's cached workflows may have on one silo.
+    package func cachedStepQuota(of tenant: Tenant) -> Int { quotas.cachedSteps[tenant.name] ?? 15_000 }
 
     /// The largest command from a user that counts as essential, in bytes. A decision with a long note does not.
     package static let maximumEssentialPayload = 2 << 10

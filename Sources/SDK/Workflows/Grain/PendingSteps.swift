@@ -70,6 +70,10 @@ struct PendingSteps: Sendable, Sequence {
 
     subscript(number number: Int) -> PendingStep? { position(of: number).map { chunks[$0.chunk].steps[$0.index] } }
 
+    subscript(named name: String) -> PendingStep? {
+        chunks.first { $0.names.contains(name) }?.steps.first { $0.name == name }
+    }
+
     /// Changes a step, if it is pending. The closure must not change the step's name or number.
     mutating func update(_ number: Int, _ change: (inout PendingStep) -> Void) {
         guard let (chunk, index) = position(of: number) else { return }
@@ -98,6 +102,6 @@ struct PendingSteps: Sendable, Sequence {
 }
 
 extension PendingStep {
-    /// Whether the step's first task has not been published yet, because the ``TaskWindow`` had no room for it.
+    /// Whether the step's first task is waiting for room in the ``TaskWindow``, or behind other due tasks.
     var isHeldBack: Bool { attempts == 0 && retryAt != nil }
 }

@@ -12,6 +12,9 @@ struct RunSupervisor: Sendable {
     /// The limits on reading the journal in one turn. Pages are small because an entry can have a megabyte.
     private static let historyPerTurn = (bytes: 8 << 20, entries: 10_000, page: 16)
     private static let firstPostponement = Backoff(minimum: .milliseconds(200), maximum: .seconds(20))
+    /// The time by which each entry of the journal lengthens the interval between two replays.
+    private static let replayIntervalPerEntry = Duration.milliseconds(2)
+    private static let maximumReplayInterval = Duration.seconds(20)
 
     /// The version of the function, or 0 if it has not started.
     private(set) var version: Int32
@@ -32,6 +35,11 @@ struct RunSupervisor: Sendable {
     private var isRetryingSuspension = false
     /// The delays of a run that has to wait for memory.
     private var postponements = RunSupervisor.firstPostponement
+    /// The end of the latest such delay.
+    private var postponedUntil: Timestamp?
+    /// The time before which the results of a tenant's fan-out do not cause another replay. Fan-outs that evict each
+    /// other would otherwise be replayed for every result.
+    private var nextReplayAt: Timestamp?
 
     init(_ state: ExecutionState) {
         version = state.version
@@ -53,7 +61,18 @@ struct RunSupervisor: Sendable {
     /// steps.
     var isBehind: Bool { suspension != nil || checkAt != nil }
 
+    /// Returns whether the function is waiting for memory.
+    func isPostponed(at now: Timestamp) -> Bool { postponedUntil.map { $0 > now } ?? false }
+
     // MARK: Running the function
+
+    /// Describes what a turn needs from a replay, if there is no cached run.
+    struct ReplayNeed {
+        /// The number of pending steps, which the replay will await again.
+        var pendingCount: Int
+        /// Whether the replay may wait for more events.
+        var canWait: Bool
+    }
 
     /// Caches the first entry of a new journal, so that the first run need not read it.
     mutating func preload(input: Payload) { history = [.started(input: input)] }
@@ -63,7 +82,7 @@ struct RunSupervisor: Sendable {
     /// - Returns: `nil` if the function cannot run in this turn.
     mutating func run(
         delivering events: [HistoryEvent], from origin: GetReplayOrigin.Reply, of workflow: WorkflowInstance,
-        turn: inout Turn
+        need: ReplayNeed, turn: inout Turn
     ) throws -> WorkflowRun? {
         let catalog = turn.workflows
         // A slow run would never become idle if every turn replayed it from the start.
@@ -79,14 +98,21 @@ struct RunSupervisor: Sendable {
             try suspendUntilResumed(workflow, reason: reason, turn: &turn)
             return nil
         }
+        var reservation: RunCache.Reservation?
+        if Tenant(owning: turn.key) != .none {
+            reservation = reserveRoom(for: need, turn)
+            guard reservation != nil else { return nil }
+        }
         guard try readHistory(from: origin.firstEntry, turn) else {
             // The silo caches the entries that were read only if the turn changes the state, so the time must differ.
             checkAt = turn.now.advanced(by: .milliseconds(1))
             return nil
         }
+        let interval = RunSupervisor.replayIntervalPerEntry * (history.count - 1)
+        nextReplayAt = turn.now + min(interval, RunSupervisor.maximumReplayInterval)
         let journal = WorkflowJournal(origin, exchange(&history, with: []))
         do throws(OrchestraError) {
-            let started = try journal.begin(workflow.name, id: turn.key, catalog)
+            let started = try journal.begin(workflow.name, id: turn.key, catalog, reservation: reservation)
             version = Int32(started.version)
             live = CachedRun(started.run)
             return live?.claim()
@@ -99,14 +125,31 @@ struct RunSupervisor: Sendable {
         }
     }
 
-    /// Drops a run that cannot load its large values yet, and replays it later. The workflow is not suspended.
+    /// Reserves room in the cache for a new run of a tenant's workflow, or else schedules another try.
+    private mutating func reserveRoom(for need: ReplayNeed, _ turn: Turn) -> RunCache.Reservation? {
+        live = nil
+        let earliest = [nextReplayAt, postponedUntil].compactMap(\.self).max() ?? turn.now
+        if need.canWait, earliest > turn.now, !turn.workflows.alwaysReplays {
+            checkAt = checkAt ?? earliest
+            return nil
+        }
+        let tenant = Tenant(owning: turn.key)
+        let limit = turn.environment.limits.cachedStepQuota(of: tenant)
+        let reservation = turn.workflows.runCache.reserve(need.pendingCount, for: tenant, limit: limit)
+        if reservation == nil { postpone(turn) }
+        return reservation
+    }
+
+    /// Drops a run for which the silo has no memory yet, and replays it later. The workflow is not suspended.
     mutating func postpone(_ turn: Turn) {
         evictRun()
         longRuns = 0
         // The replay that gets the memory must be checked soon, because it keeps the memory until then.
         checks = 0
         // Without jitter, the runs that were postponed together would return together, and only one would continue.
-        checkAt = turn.now.advanced(by: postponements.nextWithJitter())
+        // A burst of events must not lengthen the delay.
+        if !isPostponed(at: turn.now) { postponedUntil = turn.now + postponements.nextWithJitter() }
+        checkAt = postponedUntil
     }
 
     /// Drops the cached run. The next turn that needs the function replays it.
@@ -137,6 +180,7 @@ struct RunSupervisor: Sendable {
     mutating func recordIdle(_ run: WorkflowRun) {
         isRetryingSuspension = false
         postponements = RunSupervisor.firstPostponement
+        postponedUntil = nil
         checks = 0
         longRuns = 0
         run.isKnownToTakeLong = false
@@ -184,6 +228,7 @@ struct RunSupervisor: Sendable {
     /// Suspends the workflow, and publishes a notification unless this only continues an earlier suspension.
     mutating func suspend(_ workflow: WorkflowInstance, with cause: Suspension, turn: inout Turn) throws {
         evictRun()
+        nextReplayAt = nil
         if suspension == nil, !isRetryingSuspension { try workflow.notifier.notifyOfSuspension(cause, &turn) }
         suspension = cause
         checkLater(turn)

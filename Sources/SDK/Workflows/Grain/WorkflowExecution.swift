@@ -106,14 +106,21 @@ struct WorkflowExecution: Sendable {
         guard workflow.isRunning else { return nil }
         turn.traceParent = workflow.tracer.traceParent
         turn.identity = try workflow.access.identity()
+        let areOnlyResults = !newEvents.isEmpty && newEvents.allSatisfy(steps.isSuccessfulWork)
         let events = try record(newEvents, in: &workflow, turn: &turn, rejectsOversized: rejectsOversized)
+        // Anything else, such as a failure or a signal, is likely to make the function cancel steps.
+        let pendingCount = steps.pending.count
+        let need = RunSupervisor.ReplayNeed(
+            pendingCount: pendingCount, canWait: areOnlyResults && pendingCount > 0 && !isCancelled)
         if try mayRun(workflow, isCheck: isCheck, turn: &turn),
             let run = try supervisor.run(
-                delivering: events, from: replayOrigin(of: workflow), of: workflow, turn: &turn),
+                delivering: events, from: replayOrigin(of: workflow), of: workflow, need: need, turn: &turn),
             let end = try await drive(run, in: &workflow, turn: &turn)
         {
             return end
         }
+        // The wait for memory must not use up the time that the function has to compensate.
+        if isCancelled, supervisor.isPostponed(at: turn.now) { cancelledAt = turn.now }
         try scheduleCheck(&turn)
         return nil
     }
@@ -151,6 +158,11 @@ struct WorkflowExecution: Sendable {
         for _ in 0..<WorkflowExecution.roundsPerTurn {
             let progress = await run.settle(
                 limit: WorkflowExecution.stepsPerTurn, bytes: WorkflowExecution.bytesPerTurn)
+            if case .suspended(let error) = progress.state, error.code == .memoryExhausted {
+                // The run has no steps, and its metadata may be from the middle of a replay.
+                supervisor.postpone(turn)
+                return nil
+            }
             workflow.apply(progress.metadata, &turn)
             var results: [HistoryEvent] = []
             var size = 0
@@ -179,9 +191,6 @@ struct WorkflowExecution: Sendable {
             switch progress.state {
             case .ended(let result) where !hasMore:
                 return isCancelled ? .cancelled : .returned(result)
-            case .suspended(let error) where error.code == .memoryExhausted:
-                supervisor.postpone(turn)
-                return nil
             case .suspended(let error):
                 try supervisor.suspend(workflow, for: error, turn: &turn)
                 return nil
@@ -200,6 +209,7 @@ struct WorkflowExecution: Sendable {
                 if results.isEmpty, !hasMore {
                     supervisor.checkAt = nil
                     guard let (signal, request) = try inbox.takeNext(for: steps.pending, turn: turn) else {
+                        run.reservation?.markIdle(run, size: steps.pending.count)
                         // The next event then replays the function, which loads its values again.
                         if !run.loadedValues.mayStayWhileIdle { supervisor.evictRun() }
                         return nil

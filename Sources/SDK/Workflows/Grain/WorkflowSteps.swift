@@ -8,7 +8,7 @@ struct WorkflowSteps: Sendable {
     static let usualDelay = Duration.seconds(1)
     private static let expiriesPerTurn = 500
     /// The time after which a workflow looks again for room in the ``TaskWindow``.
-    private static let pollingDelays = Duration.milliseconds(250)...Duration.seconds(30)
+    private static let pollingDelays = Duration.milliseconds(250)...TaskWindow.maximumFlightTime
 
     var pending: PendingSteps
     /// The number of steps so far, in all executions. Step numbers are part of the ids of child workflows and approval
@@ -34,6 +34,13 @@ struct WorkflowSteps: Sendable {
 
     /// The step at which a schedule waits to be resumed.
     var pause: PendingStep? { pauseReason == nil ? nil : pending.first { $0.kind == .pause } }
+
+    /// Returns whether an event is the successful result of a pending task or child workflow.
+    func isSuccessfulWork(_ event: HistoryEvent) -> Bool {
+        guard let completion = event.completion, completion.failure == nil, let step = pending[named: completion.step]
+        else { return false }
+        return step.kind.isTask || step.kind == .workflow
+    }
 
     // MARK: Beginning and abandoning
 

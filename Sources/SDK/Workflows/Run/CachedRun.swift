@@ -2,8 +2,8 @@ import Synchronization
 
 /// A run that the in-memory value of its workflow grain keeps between turns.
 ///
-/// This value is the only owner of the run. When the silo drops the grain from its cache, the run is evicted, and the
-/// next turn replays the journal.
+/// When the silo drops the grain from its cache, the run is evicted, and the next turn replays the journal. The
+/// ``RunCache`` can evict an idle run earlier.
 struct CachedRun: Sendable {
     private final class Holder: Sendable {
         let run: WorkflowRun
@@ -24,12 +24,14 @@ struct CachedRun: Sendable {
     /// If a turn does not commit, the grain falls back to such a copy. Its run has seen uncommitted events and must not
     /// be reused.
     ///
-    /// - Returns: `nil` if another copy has advanced the run.
+    /// - Returns: `nil` if another copy has advanced the run, or if the ``RunCache`` has evicted it.
     mutating func claim() -> WorkflowRun? {
         guard holder.claims.compareExchange(expected: claims, desired: claims + 1, ordering: .relaxed).exchanged else {
+            // The run's replacement must not be refused because of it.
+            holder.run.reservation?.close()
             return nil
         }
         claims += 1
-        return holder.run
+        return holder.run.reservation?.markActive() == false ? nil : holder.run
     }
 }

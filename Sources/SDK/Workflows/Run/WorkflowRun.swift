@@ -31,6 +31,8 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     let environment: WorkflowEnvironment
     let mailbox = RunMailbox()
     let loadedValues: BlobMemoryBudget.Account
+    /// The run's room in the ``RunCache``, or `nil` if it has no tenant and thus no limit.
+    let reservation: RunCache.Reservation?
     /// The threads that run the function. Without them, it runs on the thread of the turn.
     private let threads: WorkflowThreads?
     let watchdog: WorkflowWatchdog
@@ -53,7 +55,11 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     private var hasEnded = false
     /// The number of steps that were rejected since the last event.
     private var rejections = 0
-    /// The reason to suspend the workflow: an error that the function keeps catching, or an unavailable blob.
+    /// The further rejections that a stopped fan-out may catch. It may still have that many elements to go through, and
+    /// a task that is not resumed is never freed.
+    private var unwindingAllowance = 0
+    /// The reason to suspend the workflow: an error that the function keeps catching, an unavailable blob, or a lack
+    /// of memory.
     private var suspendingError: OrchestraError?
     /// The number of external jobs that have arrived since the run was stopped.
     private var externalJobsAfterStop = 0
@@ -72,13 +78,14 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     init(
         _ body: @escaping WorkflowFunction.Body, environment: WorkflowEnvironment, startedAt: Timestamp,
         validator: ReplayValidator, seed: Int = 0, threads: WorkflowThreads?, watchdog: WorkflowWatchdog = .realTime,
-        loadedValues: BlobMemoryBudget.Account? = nil
+        loadedValues: BlobMemoryBudget.Account? = nil, reservation: RunCache.Reservation? = nil
     ) {
         self.body = body
         self.environment = environment
         self.validator = validator
         self.threads = threads
         self.watchdog = watchdog
+        self.reservation = reservation
         self.loadedValues =
             loadedValues
             ?? BlobMemoryBudget.Account(
@@ -190,7 +197,7 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     private func keepsThread() -> Bool {
         if !isStopped, !hasEnded, let result {
             task = nil
-            loadedValues.close()
+            releaseMemory()
             hasEnded = true
             mailbox.end(with: result)
         }
@@ -247,22 +254,31 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     private func stop(in state: RunState, cancelsTask: Bool = true) {
         isStopped = true
         rejections = 0
+        if waiters.count > RunCache.smallRun { unwindingAllowance = StepQuota.maximumSteps }
         commands = []
         cancelled = []
         validator.discard()
-        loadedValues.close()
+        releaseMemory()
         mailbox.stop(in: state)
         failPendingSteps(with: RunEvicted())
         if cancelsTask { task?.cancel() }
     }
 
+    private func releaseMemory() {
+        loadedValues.close()
+        reservation?.close()
+    }
+
     // MARK: Used by the function
 
     /// Whether the function's log messages are dropped.
-    var isSilent: Bool { validator.isReplaying || isStopped }
+    var isSilent: Bool { validator.isReplaying || isUnwinding }
+
+    /// Whether the function is handling errors that it will not see in a replay.
+    private var isUnwinding: Bool { isStopped || suspendingError != nil }
 
     func updateMetadata(_ change: (inout RunMetadata) -> Void) {
-        if isCurrent, !isStopped { mailbox.updateMetadata(change) }
+        if isCurrent, !isUnwinding { mailbox.updateMetadata(change) }
     }
 
     /// Stores a value that callers can query.
@@ -292,7 +308,7 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     func transfer(
         for key: String, _ body: @escaping @Sendable (TenantBlobs) async throws(OrchestraError) -> String
     ) throws -> String {
-        guard isCurrent, !isStopped, suspendingError == nil else { throw RunEvicted() }
+        guard isCurrent, !isUnwinding else { throw RunEvicted() }
         mailbox.setTransferring(true)
         defer { mailbox.setTransferring(false) }
         // The transfer calls grains, whose turns cannot start until the turn that waits for this function has ended.
@@ -308,7 +324,7 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
 
     /// Suspends the workflow when the function next waits, and returns the error that unwinds the function.
     func suspend(for error: OrchestraError) -> RunEvicted {
-        suspendingError = error
+        suspendingError = suspendingError ?? error
         return RunEvicted()
     }
 
@@ -321,6 +337,9 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
                 var command = command
                 command.request.after = validator.eventCount
                 quota.add(command.request)
+                if reservation?.grow(to: waiters.count + 1) == false {
+                    return continuation.resume(throwing: suspend(for: RunCache.fullError))
+                }
                 commands.append(command)
                 lastStep = name
                 waiters[name] = Waiter(order: quota.stepCount, continuation: continuation)
@@ -350,8 +369,8 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
         if isCurrent {
             rejections += 1
             // Each child task may legitimately receive one error.
-            guard rejections <= WorkflowRun.maximumRejections + quota.stepCount else {
-                if !isStopped { suspendingError = WorkflowRun.failure(error) }
+            guard rejections <= WorkflowRun.maximumRejections + quota.stepCount + unwindingAllowance else {
+                if !isUnwinding { suspendingError = WorkflowRun.failure(error) }
                 return
             }
         }

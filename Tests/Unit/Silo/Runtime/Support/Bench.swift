@@ -38,6 +38,7 @@ final class PartitionBench: Sendable {
     let codec: MemoryCodec
     let clock: TestClock
     let runtime: PartitionRuntime
+    let workflowCatalog: WorkflowCatalog
     let partitioner: Partitioner
     let partition: Int32
     let time = TimeKeeper()
@@ -61,8 +62,9 @@ final class PartitionBench: Sendable {
         var limits = GrainLimits()
         configure(&limits)
         partitioner = try Partitioner(partitionCount: partitionCount)
-        let hosted = try WorkflowCatalog(workflows, routes: agentPools.mapValues { TaskRoute(pool: $0) }, spans: spans)
-            .hosting(grains.filter { $0 != WorkflowGrain.self })
+        workflowCatalog = try WorkflowCatalog(
+            workflows, routes: agentPools.mapValues { TaskRoute(pool: $0) }, spans: spans)
+        let hosted = workflowCatalog.hosting(grains.filter { $0 != WorkflowGrain.self })
         let catalog = try GrainCatalog(
             hosted.filter { hosted in grains.contains { $0 == hosted.grain } }, codec: codec, limits: limits)
         let context = PartitionContext(
