@@ -102,6 +102,11 @@ class TestConnection(ChannelCase):
 
     # Bad input
 
+    def test_half_a_surrogate_pair_does_not_break_a_message(self):
+        ada = self.user("ada")
+        self.connect(ada).call("send", conversationId="cut", agent="clerk", text="cut \ud83d")
+        eventually("the message is stored", lambda: "cut \ufffd" in str(ada.send("GET", "/v1/conversations/cut")))
+
     def test_malformed_frames_close_only_their_connection(self):
         ada = self.user("ada")
         ada.subscribe("memo")

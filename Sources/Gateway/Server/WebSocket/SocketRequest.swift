@@ -39,12 +39,21 @@ struct SocketRequest {
 
     /// Parses a message as a JSON object.
     static func members(of message: WebSocket.Message) throws(Problem) -> [String: JSONValue] {
-        guard case .text(let text) = message, let members = (try? JSONValue(parsing: text))?.objectValue else {
+        guard case .text(let text) = message, let members = parseObject(text) else {
             throw Problem.invalid(
                 "The message is not a JSON object in a text frame.",
                 #"Send a request such as {"id": "1", "type": "followNotifications"}."#)
         }
         return members
+    }
+
+    /// Returns `nil` for invalid JSON, which the caller reports. As over HTTP, only a message to a conversation may
+    /// contain half of a surrogate pair.
+    private static func parseObject(_ text: String) -> [String: JSONValue]? {
+        if let value = try? JSONValue(parsing: text) { return value.objectValue }
+        var parser = JSONParser(Array(text.utf8), replacesUnpairedSurrogates: true)
+        guard let members = (try? parser.value())?.objectValue, (try? parser.end()) != nil else { return nil }
+        return members["type"]?.stringValue == Kind.send.rawValue ? members : nil
     }
 
     /// - Throws: ``Problem`` for an unknown type.
