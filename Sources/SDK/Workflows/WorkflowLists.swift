@@ -56,8 +56,8 @@ public struct ApprovalRequest: Codable, Sendable, Hashable {
     public var since: Timestamp
     /// The time at which the request is escalated to another group or decided automatically.
     public var deadline: Timestamp
-    /// The decisions on the same step or the same content that were made before this workflow, or one of its ancestors,
-    /// was reset or forked, oldest first.
+    /// The decisions that were made before this workflow, or one of its ancestors, was reset or forked, oldest first.
+    /// They are those on the same step or the same content, and the latest five on the same tool.
     public var pastDecisions: [PastDecision]
     /// The name of the user whose message or workflow led to the request, or `nil` for an anonymous caller.
     public var requester: String?
@@ -72,8 +72,7 @@ public struct ApprovalRequest: Codable, Sendable, Hashable {
         _ step: StepRequest, _ waiting: PendingStep, workflow: String, requester: Caller?, pastDecisions: [PastDecision]
     ) {
         guard step.kind == .approval, let content = ApprovalContent(json: step.input) else { return nil }
-        // An inbox has many requests, so each shows only the decisions on the same step or the same content.
-        self.pastDecisions = pastDecisions.filter { $0.step == step.name || $0.isAbout(content) }
+        self.pastDecisions = PastDecision.relevant(among: pastDecisions, toStep: step.name, content: content)
         id = StepID(workflow: workflow, number: waiting.number).description
         workflowID = workflow
         self.step = step.name

@@ -154,6 +154,8 @@ public struct PastDecision: Codable, Sendable, Hashable {
     public var title: String
     /// The first 2,000 bytes of the content that the approver saw.
     public var details: String
+    /// For a tool call, the agent and the tool as `AGENT/TOOL`.
+    public var tool: String?
     /// The decision. Its texts are shortened to 2,000 bytes.
     public var decision: Approval
     /// The time of the decision.
@@ -162,6 +164,8 @@ public struct PastDecision: Codable, Sendable, Hashable {
     private static let textLength = 2_000
     /// The number of decisions that an execution inherits.
     private static let maximumCount = 100
+    /// The number of decisions on other calls of the same tool that a request shows.
+    private static let otherCallCount = 5
 
     /// Records a decision on a request, or returns `nil` if the step is not an approval.
     init?(_ approval: Approval, on request: StepRequest, id: StepID, at time: Timestamp) {
@@ -171,6 +175,7 @@ public struct PastDecision: Codable, Sendable, Hashable {
         step = request.name
         title = content.title.truncated(toBytes: length)
         details = content.details.truncated(toBytes: length)
+        tool = content.tool
         decision = approval
         decision.note = approval.note?.truncated(toBytes: length)
         decision.edited = approval.edited?.truncated(toBytes: length)
@@ -178,8 +183,19 @@ public struct PastDecision: Codable, Sendable, Hashable {
         decidedAt = time
     }
 
+    /// Returns the decisions that concern a request. An inbox has many requests, so each shows only these.
+    ///
+    /// After a reset, a model can repeat a call in another step and with other words, so the latest decisions on the
+    /// same tool are included.
+    static func relevant(among decisions: [PastDecision], toStep step: String, content: ApprovalContent)
+        -> [PastDecision]
+    {
+        let sameTool = decisions.filter { $0.tool != nil && $0.tool == content.tool }.suffix(otherCallCount).map(\.id)
+        return decisions.filter { $0.step == step || $0.isAbout(content) || sameTool.contains($0.id) }
+    }
+
     /// Returns whether the approver saw the same content, as far as it is recorded.
-    func isAbout(_ content: ApprovalContent) -> Bool {
+    private func isAbout(_ content: ApprovalContent) -> Bool {
         !details.isEmpty && details == content.details.truncated(toBytes: PastDecision.textLength)
     }
 

@@ -1,3 +1,4 @@
+import OrchestraRecords
 import Synchronization
 import Testing
 
@@ -51,6 +52,20 @@ import Testing
             _ = try await OrchestraClient(handler: Silos(pages: 0)).pendingApprovals(for: "clerks", limit: 10)
         }
         #expect(error?.code == .deadlineExceeded)
+    }
+
+    @Test func aRequestShowsTheLatestDecisionsOnItsToolAlthoughTheModelHasRewordedTheCall() throws {
+        let decisions = try (0..<8).map { number in
+            let tool = number == 7 ? "clerk/email" : "clerk/refund"
+            let content = ApprovalContent(title: "Run it?", details: "order \(number)", tool: tool)
+            var request = StepRequest("approval \(number)", kind: .approval, target: "leads")
+            request.input = try MessageCoding.text(content)
+            let id = StepID(workflow: "w", number: number)
+            return try #require(PastDecision(.timeout(isApproved: true), on: request, id: id, at: .now))
+        }
+        let reworded = ApprovalContent(title: "Run it?", details: "the order 6", tool: "clerk/refund")
+        let shown = PastDecision.relevant(among: decisions, toStep: "approval 0", content: reworded)
+        #expect(shown.map(\.id) == [0, 2, 3, 4, 5, 6].map { "w/\($0)" })
     }
 
     @Test func emptyGroupListMakesNoCalls() async throws {
