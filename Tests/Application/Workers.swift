@@ -70,7 +70,8 @@ struct FanOut: Workflow {
     var count: Int
 
     func run(_ context: WorkflowContext) async throws -> Int {
-        try await context.map(0..<count, concurrency: count) { index, number in
+        // A negative count would trap.
+        try await context.map(0..<max(count, 0), concurrency: count) { index, number in
             try await context.executeActivity(Workers.increment, number, step: "step \(index)")
         }.reduce(0, +)
     }

@@ -12,6 +12,7 @@ extension WorkflowContext {
     /// - Parameters:
     ///   - elements: The elements. Their order must be the same in every replay, so do not pass a set or a dictionary.
     ///   - concurrency: The maximum number of elements in progress, which must be at least 1. The default is 100.
+    ///     A value above 10,000, which is the limit on pending steps, is treated as 10,000.
     ///   - transform: A closure that receives an element and its zero-based index. Put the index into the names of
     ///     its steps.
     /// - Returns: The results, in the order of the elements.
@@ -26,12 +27,16 @@ extension WorkflowContext {
             throw OrchestraError(
                 .invalidArgument, "The concurrency of map is \(concurrency).", nextStep: "Use 1 or more.")
         }
+        // The tasks of all elements in progress are created before the first of them runs and counts toward a quota.
+        let concurrency = min(concurrency, StepQuota.maximumPending)
         return try await withThrowingTaskGroup(of: (Int, Output).self) { group in
             var outputs: [Output?] = []
             for (index, element) in elements.enumerated() {
                 if index >= concurrency, let (position, output) = try await group.next() {
                     outputs[position] = .some(output)
                 }
+                // The closure may ignore the errors that end an evicted run.
+                try run.checkEviction()
                 outputs.append(.none)
                 group.addTask { (index, try await transform(index, element)) }
             }

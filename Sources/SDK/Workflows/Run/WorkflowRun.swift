@@ -55,8 +55,10 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     private var hasEnded = false
     /// The number of steps that were rejected since the last event.
     private var rejections = 0
-    /// The further rejections that a stopped fan-out may catch. It may still have that many elements to go through, and
-    /// a task that is not resumed is never freed.
+    /// The tasks whose steps were rejected beyond that limit. They are resumed when the run stops, because a task that
+    /// is not resumed is never freed.
+    private var parked: [UnsafeContinuation<StepCompletion, any Error>] = []
+    /// The further rejections that a stopped fan-out may catch while it goes through its remaining elements.
     private var unwindingAllowance = 0
     /// The reason to suspend the workflow: an error that the function keeps catching, an unavailable blob, or a lack
     /// of memory.
@@ -254,13 +256,16 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     private func stop(in state: RunState, cancelsTask: Bool = true) {
         isStopped = true
         rejections = 0
-        if waiters.count > RunCache.smallRun { unwindingAllowance = StepQuota.maximumSteps }
+        if waiters.count + parked.count > RunCache.smallRun {
+            unwindingAllowance = StepQuota.maximumSteps + parked.count
+        }
         commands = []
         cancelled = []
         validator.discard()
         releaseMemory()
         mailbox.stop(in: state)
         failPendingSteps(with: RunEvicted())
+        for continuation in exchange(&parked, with: []) { continuation.resume(throwing: RunEvicted()) }
         if cancelsTask { task?.cancel() }
     }
 
@@ -276,6 +281,11 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
 
     /// Whether the function is handling errors that it will not see in a replay.
     private var isUnwinding: Bool { isStopped || suspendingError != nil }
+
+    /// Throws ``RunEvicted`` if nothing that the function does has an effect anymore.
+    func checkEviction() throws {
+        if isCurrent, isUnwinding { throw RunEvicted() }
+    }
 
     func updateMetadata(_ change: (inout RunMetadata) -> Void) {
         if isCurrent, !isUnwinding { mailbox.updateMetadata(change) }
@@ -363,14 +373,15 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
         return quota.violation(by: name, pending: waiters.keys, isRecorded: validator.isRecorded(name))
     }
 
-    /// Throws an error into the function. A function that keeps catching errors is eventually not resumed, so that it
-    /// cannot occupy a core forever.
+    /// Throws an error into the function. A function that keeps catching errors is stopped. If it still continues, it
+    /// is eventually not resumed, so that it cannot occupy a core forever.
     private func reject(with error: any Error, _ continuation: UnsafeContinuation<StepCompletion, any Error>) {
         if isCurrent {
             rejections += 1
             // Each child task may legitimately receive one error.
             guard rejections <= WorkflowRun.maximumRejections + quota.stepCount + unwindingAllowance else {
                 if !isUnwinding { suspendingError = WorkflowRun.failure(error) }
+                if !isStopped { parked.append(continuation) }
                 return
             }
         }

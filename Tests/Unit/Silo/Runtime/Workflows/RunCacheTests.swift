@@ -38,22 +38,41 @@ import Testing
         }
     }
 
-    /// A fan-out with more elements than it runs at a time, which ignores all errors.
+    /// A fan-out that ignores all errors.
     struct Tolerant: Workflow {
+        enum Shape: String, Codable, CaseIterable {
+            case narrowMap
+            /// A map that asks for a concurrency whose tasks would not fit into memory.
+            case endlessMap
+            /// A task group with many more children than a workflow may have pending steps.
+            case oversizedGroup
+        }
+
+        var shape: Shape
+
         func run(_ context: WorkflowContext) async throws -> Int {
-            Counted.counts.withLock { $0[context.id] = Counted.Counts(runs: 1, tasks: 1) }
-            defer { Counted.counts.withLock { $0[context.id]?.tasks = 0 } }
-            return try await context.map(0..<1_000, concurrency: 40) { index, _ in
-                // The test needs a function that continues after its eviction.
-                try? await context.runAgent(named: "reader", "", step: "page \(index)")
-            }.count
+            Counted.counts.withLock { $0[context.id, default: Counted.Counts()].tasks += 1 }
+            defer { Counted.counts.withLock { $0[context.id]?.tasks -= 1 } }
+            let read: @Sendable (Int, Int) async -> Void = { index, _ in
+                // The test needs a function that continues after its run has stopped.
+                _ = try? await context.runAgent(named: "reader", "", step: "page \(index)")
+            }
+            switch shape {
+            case .narrowMap: try await context.map(0..<1_000, concurrency: 4, read)
+            case .endlessMap: try await context.map(0..<Int.max, concurrency: .max, read)
+            case .oversizedGroup:
+                await withDiscardingTaskGroup { group in
+                    for index in 0..<21_000 { group.addTask { await read(index, index) } }
+                }
+            }
+            return 0
         }
     }
 
     private func counts(of id: String) -> Counted.Counts { Counted.counts.withLock { $0[id] ?? Counted.Counts() } }
 
     private func makeBench() throws -> WorkflowBench {
-        let bench = try PartitionBench(grains: [WorkflowGrain.self], workflows: [Counted.self, Tolerant.self]) {
+        let bench = try PartitionBench(grains: [WorkflowGrain.self], workflows: [Counted.self]) {
             $0.quotas.cachedSteps.standard = 100
         }
         return WorkflowBench(bench)
@@ -130,15 +149,15 @@ import Testing
         try #require(desk.bench.workflowCatalog.runCache.reserve(100, for: Tenant(owning: id), limit: 100))
     }
 
-    @Test func anEvictedFanOutThatIgnoresErrorsIsFreed() async throws {
-        let desk = try makeBench()
-        let id = "~tolerant~w"
-        try desk.start(Tolerant(), id: id)
-        try await desk.serve { desk in
-            try await desk.work({ _ in nil }, id: id) { $0.waiting.count == 40 }
-            try fillCache(for: id, on: desk).close()
-            try await eventually("the function has returned") { counts(of: id).tasks == 0 }
-        }
+    @Test(arguments: Tolerant.Shape.allCases) func aFanOutThatIgnoresErrorsIsFreed(shape: Tolerant.Shape) async throws {
+        let catalog = try WorkflowCatalog([Tolerant.self], hasThreads: false)
+        let origin = GetReplayOrigin.Reply(
+            version: 0, firstEntry: 0, settledEvents: 0, startedAt: .now, continuations: 0)
+        let journal = WorkflowJournal(origin, [.started(input: try Payload(Tolerant(shape: shape)))])
+        let run = try journal.begin(Tolerant.name, id: shape.rawValue, catalog).run
+        _ = await run.settle(limit: 1, bytes: 1)
+        run.evict()
+        #expect(Counted.counts.withLock { $0[shape.rawValue]?.tasks } == 0)
     }
 
     @Test func aCancelledWorkflowThatWaitsForMemoryCanStillCompensate() async throws {
