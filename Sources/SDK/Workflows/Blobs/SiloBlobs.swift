@@ -118,7 +118,11 @@ extension WorkflowContext {
         guard BlobReference.isNeeded(for: text) else { return text }
         // Without a store, the transfer of a value that imitates a reference fails and suspends the workflow.
         guard run.environment.blobs.hasStore || BlobReference(text) != nil else { return text }
-        return try run.transfer(for: owner ?? id) { blobs throws(OrchestraError) in try await blobs.offload(text) }
+        let reference = try run.transfer(for: owner ?? id) { blobs throws(OrchestraError) in
+            try await blobs.offload(text)
+        }
+        run.offloadedBytes += text.utf8.count
+        return reference
     }
 
     func offload(_ payload: Payload, for owner: String? = nil) throws -> Payload {

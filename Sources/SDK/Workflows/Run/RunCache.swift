@@ -4,8 +4,8 @@ import Synchronization
 /// Limits the memory of each tenant's cached runs on one silo.
 ///
 /// A function keeps a Swift task for each step that it awaits, so the *size* of a run is the number of its pending
-/// steps. When a tenant's runs exceed its limit, the cache evicts those that have been idle for the longest time. Their
-/// workflows replay them when they are needed again.
+/// steps. A step with a large input counts as several. When a tenant's runs exceed its limit, the cache evicts those
+/// that have been idle for the longest time. Their workflows replay them when they are needed again.
 ///
 /// An active run cannot be evicted, or it might never get far enough to make progress. If a tenant's *large* active
 /// runs alone would exceed the limit, the cache instead refuses the run that wants to grow. It never refuses the only
@@ -13,6 +13,8 @@ import Synchronization
 final class RunCache: Sendable {
     /// The size up to which a run is never refused.
     static let smallRun = 8
+    /// The size of a step's input that counts as one more step, in bytes.
+    static let bytesPerStep = 16 << 10
     static let fullError = OrchestraError(.memoryExhausted, "The tenant's active workflows await too many steps.")
 
     /// The room of one run. It starts as active, and is returned when it is closed or released.
@@ -43,9 +45,10 @@ final class RunCache: Sendable {
             return evicted != nil
         }
 
-        /// Allows the cache to evict the run, which is waiting for `size` steps.
+        /// Allows the cache to evict the run, and sets its size to that of the steps that it is waiting for.
         func markIdle(_ run: WorkflowRun, size: Int) {
-            cache.withRuns(of: tenant) { $0.markIdle(id, run: run, size: max(size, 1)) }
+            let evicted = cache.withRuns(of: tenant) { $0.markIdle(id, run: run, size: max(size, 1), limit: limit) }
+            for run in evicted { run.evict() }
         }
 
         /// Protects the run from eviction.
@@ -93,6 +96,10 @@ final class RunCache: Sendable {
                 setActiveSize(nil, of: id)
                 return nil
             }
+            return removeIdleRuns(beyond: limit)
+        }
+
+        private mutating func removeIdleRuns(beyond limit: Int) -> [WorkflowRun] {
             guard totalSize > limit else { return [] }
             // Evict an eighth more than necessary, so that sorting is rare.
             var evicted: [WorkflowRun] = []
@@ -104,12 +111,16 @@ final class RunCache: Sendable {
             return evicted
         }
 
-        mutating func markIdle(_ id: ObjectIdentifier, run: WorkflowRun, size: Int) {
-            guard activeSizes[id] != nil else { return }
+        /// Returns the other runs that the caller must evict.
+        mutating func markIdle(_ id: ObjectIdentifier, run: WorkflowRun, size: Int, limit: Int) -> [WorkflowRun] {
+            guard activeSizes[id] != nil else { return [] }
+            setActiveSize(size, of: id)
+            let evicted = removeIdleRuns(beyond: limit)
             setActiveSize(nil, of: id)
             idle[id] = IdleRun(run: run, size: size, order: nextOrder)
             nextOrder += 1
             totalSize += size
+            return evicted
         }
 
         mutating func markActive(_ id: ObjectIdentifier) {

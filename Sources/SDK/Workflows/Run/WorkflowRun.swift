@@ -22,6 +22,8 @@ import OrchestraGrains
 final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     private struct Waiter {
         var order: Int
+        /// The room that the step takes in the ``RunCache``.
+        var size: Int
         var continuation: UnsafeContinuation<StepCompletion, any Error>
     }
 
@@ -45,6 +47,10 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     private var queryValues = QueryValues()
     private var searchAttributes = SearchAttributes()
     private var waiters: [String: Waiter] = [:]
+    /// The total size of the waiters in the ``RunCache``. A turn may read it while the run is idle.
+    private(set) var pendingSize = 0
+    /// The size of the values that the function has stored as blobs for its next step, in bytes.
+    var offloadedBytes = 0
     /// The steps that the function has requested, and those that it has cancelled, since the last event.
     private var commands: [StepCommand] = []
     private var cancelled: [String] = []
@@ -236,7 +242,7 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
         case .completion(let completion):
             quota.add(completion)
             // A step that the function has cancelled has no waiter. Its result is ignored, in every replay too.
-            waiters.removeValue(forKey: completion.step)?.continuation.resume(returning: completion)
+            removeWaiter(named: completion.step)?.continuation.resume(returning: completion)
         case .cancellation:
             // The Swift task is not cancelled, so that a `catch` block can run steps to compensate.
             cancelled += waiters.keys
@@ -247,7 +253,14 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
         }
     }
 
+    private func removeWaiter(named name: String) -> Waiter? {
+        let waiter = waiters.removeValue(forKey: name)
+        pendingSize -= waiter?.size ?? 0
+        return waiter
+    }
+
     private func failPendingSteps(with error: any Error) {
+        pendingSize = 0
         for waiter in exchange(&waiters, with: [:]).values.sorted(by: { $0.order < $1.order }) {
             waiter.continuation.resume(throwing: error)
         }
@@ -343,23 +356,32 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
         let name = command.request.name
         return try await withTaskCancellationHandler {
             try await withUnsafeThrowingContinuation { (continuation: UnsafeContinuation<StepCompletion, any Error>) in
+                let size = isCurrent ? takeSize(of: command.request) : 1
                 if let error = rejection(of: name) { return reject(with: error, continuation) }
                 var command = command
                 command.request.after = validator.eventCount
                 quota.add(command.request)
-                if reservation?.grow(to: waiters.count + 1) == false {
+                // A run with few steps is never refused, whatever their size.
+                let needed = waiters.count < RunCache.smallRun ? waiters.count + 1 : pendingSize + size
+                if reservation?.grow(to: needed) == false {
                     return continuation.resume(throwing: suspend(for: RunCache.fullError))
                 }
                 commands.append(command)
                 lastStep = name
-                waiters[name] = Waiter(order: quota.stepCount, continuation: continuation)
+                pendingSize += size
+                waiters[name] = Waiter(order: quota.stepCount, size: size, continuation: continuation)
             }
         } onCancel: {
-            if isCurrent, let waiter = waiters.removeValue(forKey: name) {
+            if isCurrent, let waiter = removeWaiter(named: name) {
                 cancelled.append(name)
                 waiter.continuation.resume(throwing: CancellationError())
             }
         }
+    }
+
+    /// Returns the room that a step takes in the cache. The function still has the input while it awaits the step.
+    private func takeSize(of request: StepRequest) -> Int {
+        1 + ((request.input?.utf8.count ?? 0) + exchange(&offloadedBytes, with: 0)) / RunCache.bytesPerStep
     }
 
     private func rejection(of name: String) -> (any Error)? {

@@ -22,6 +22,7 @@ import Testing
         static let counts = Mutex<[String: Counts]>([:])
 
         var width: Int
+        var inputBytes = 0
 
         func run(_ context: WorkflowContext) async throws -> Int {
             Counted.counts.withLock { $0[context.id, default: Counts()].runs += 1 }
@@ -29,7 +30,8 @@ import Testing
                 return try await context.map(0..<width, concurrency: width) { index, _ in
                     Counted.counts.withLock { $0[context.id]?.tasks += 1 }
                     defer { Counted.counts.withLock { $0[context.id]?.tasks -= 1 } }
-                    return try await context.runAgent(named: "reader", "", step: "page \(index)", timeout: .days(9))
+                    let input = String(repeating: "x", count: inputBytes)
+                    return try await context.runAgent(named: "reader", input, step: "page \(index)", timeout: .days(9))
                 }.count
             } catch {
                 context.setCustomStatus("failed")
@@ -78,8 +80,8 @@ import Testing
         return WorkflowBench(bench)
     }
 
-    private func start(_ id: String, width: Int, on desk: WorkflowBench) async throws {
-        try desk.start(Counted(width: width), id: id)
+    private func start(_ id: String, width: Int, inputBytes: Int = 0, on desk: WorkflowBench) async throws {
+        try desk.start(Counted(width: width, inputBytes: inputBytes), id: id)
         try await eventually("the steps of \(id) are pending") {
             desk.bench.clock.advance(.milliseconds(20))
             return try desk.tasks.count { $0.workflowId == id } == width
@@ -116,6 +118,15 @@ import Testing
         }
         #expect(ids.map { counts(of: $0).runs }.max() ?? 0 < 10)
         #expect(try desk.tasks.count == 11 * 40)
+    }
+
+    @Test func aLargeInputCountsAsManySteps() async throws {
+        let desk = try makeBench()
+        let ids = (0..<10).map { "~heavy~\($0)" }
+        try await desk.serve { desk in
+            for id in ids { try await start(id, width: 1, inputBytes: 40 * RunCache.bytesPerStep, on: desk) }
+            try await eventually("at most two runs remain") { ids.reduce(0) { $0 + counts(of: $1).tasks } <= 2 }
+        }
     }
 
     @Test func aRefusedRunIsReplayedLaterWithoutSeeingAnError() async throws {
