@@ -181,6 +181,11 @@ package struct ConfigurationKeys: Sendable {
         "quota.tenant.bytes", example: "500000000,acme=2000000000", usedBy: ["up", "silo"],
         help: "The maximum size of each tenant's state on one silo, in bytes. The default is a quarter of "
             + "silo.disk.limit.bytes.")
+    let tenantGrainBytes = ConfigurationKey<PerTenant>.perTenant(
+        "quota.tenant.grain.bytes", example: "67108864,acme=268435456", usedBy: ["up", "silo"],
+        help:
+            "The size of the history or the lists at which a tenant's workflow, conversation or grain accepts no more "
+            + "input, in bytes. At twice this size, a workflow is suspended. The default is 64 MiB.")
     let tenantSchedules = ConfigurationKey<PerTenant>.perTenant(
         "quota.tenant.schedules", example: "100,acme=5000", usedBy: ["up", "silo"],
         help: "The number of active schedules that each tenant may have. The default is one for every 2 MiB of "

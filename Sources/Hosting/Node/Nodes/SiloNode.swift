@@ -139,6 +139,7 @@ extension TenantQuotas {
         bytes = configuration.optional(ConfigurationKeys.tenantBytes) ?? PerTenant()
         schedules = configuration.optional(ConfigurationKeys.tenantSchedules) ?? PerTenant()
         tasks = configuration.optional(ConfigurationKeys.tenantTasks) ?? PerTenant()
+        grainBytes = configuration.optional(ConfigurationKeys.tenantGrainBytes) ?? PerTenant()
         cachedSteps = configuration.optional(ConfigurationKeys.tenantCachedSteps) ?? PerTenant()
     }
 }

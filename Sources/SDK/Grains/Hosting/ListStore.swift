@@ -23,6 +23,8 @@ package struct ListStore: Sendable {
     private struct Page {
         var first: Int
         var elements: [Bytes]
+        /// The total footprint of this page and the list's earlier ones.
+        var bytesThroughEnd: Int
 
         var end: Int { first + elements.count }
         /// The approximate memory usage, in bytes.
@@ -42,6 +44,9 @@ package struct ListStore: Sendable {
 
     /// Returns the approximate memory usage of a page, in bytes.
     package static func footprint(of elements: [Bytes]) -> Int { elements.reduce(96) { $0 + $1.count + 72 } }
+
+    /// Returns the approximate memory usage of a list, in bytes. It is too high while the list is being deleted.
+    package func size(of list: ListID) -> Int { pages[list]?.last?.bytesThroughEnd ?? 0 }
 
     /// Removes all pages of a list.
     package mutating func remove(_ list: ListID) {
@@ -81,9 +86,9 @@ package struct ListStore: Sendable {
 
     package mutating func add(_ elements: [Bytes], to list: ListID, first: Int64) {
         remove(list, first: first)
-        let page = Page(first: Int(first), elements: elements)
+        let size = ListStore.footprint(of: elements)
+        let page = Page(first: Int(first), elements: elements, bytesThroughEnd: self.size(of: list) + size)
         pages[list, default: []].append(page)
-        let size = page.footprint
         bytes += size
         usage.add(size, forKey: list.grain.key)
     }

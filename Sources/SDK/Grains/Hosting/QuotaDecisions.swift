@@ -1,4 +1,5 @@
 package import OrchestraCore
+import OrchestraRecords
 
 /// The storage quota decisions for the turns of one batch.
 package struct QuotaDecisions: Sendable {
@@ -22,6 +23,31 @@ extension Turn {
     package var quotaSuspension: String? {
         guard let suspensions = calls?.quota.suspensions, !suspensions.isEmpty else { return nil }
         return suspensions[Tenant(owning: key)]
+    }
+
+    /// The reason why this workflow must not take further steps, if its lists are far over their quota.
+    package var grainQuotaSuspension: String? {
+        describeListsExceedingQuota(times: 2).map {
+            "\($0) Ask an operator to raise quota.tenant.grain.bytes, and then resume the workflow."
+        }
+    }
+
+    /// The error for a request that would append to this grain's lists, if they have reached their quota.
+    package var grainQuotaRefusal: OrchestraError? {
+        describeListsExceedingQuota(times: 1).map {
+            OrchestraError(
+                .quotaExceeded, $0,
+                nextStep: "Continue with another id, or ask an operator to raise quota.tenant.grain.bytes.")
+        }
+    }
+
+    /// Returns a sentence about the grain's committed lists if their size exceeds a multiple of their quota.
+    private func describeListsExceedingQuota(times factor: Int) -> String? {
+        let tenant = Tenant(owning: key)
+        guard tenant != .none, let store = calls?.lists else { return nil }
+        let size = lists.lists.reduce(0) { $0 + store.size(of: ListID(grain: grain, name: $1.name, life: $1.life)) }
+        let quota = environment.limits.grainQuota(of: tenant)
+        return size > factor * quota ? "The history of \"\(key)\" has \(size) bytes, and its quota is \(quota)." : nil
     }
 }
 

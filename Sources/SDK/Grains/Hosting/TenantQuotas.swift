@@ -11,6 +11,8 @@ package struct TenantQuotas: Sendable, Hashable {
     package var tasks = PerTenant()
     /// The number of pending steps that each tenant's cached workflows may have on one silo. The default is 15,000.
     package var cachedSteps = PerTenant()
+    /// The bytes that the lists of one grain of each tenant may have. The default is 64 MiB.
+    package var grainBytes = PerTenant()
 
     package init() {}
 }
@@ -44,6 +46,9 @@ extension GrainLimits {
 
     /// Returns the number of pending steps that a tenant's cached workflows may have on one silo.
     package func cachedStepQuota(of tenant: Tenant) -> Int { quotas.cachedSteps[tenant.name] ?? 15_000 }
+
+    /// Returns the bytes that the lists of one of a tenant's grains may have.
+    package func grainQuota(of tenant: Tenant) -> Int { quotas.grainBytes[tenant.name] ?? 64 << 20 }
 
     /// The largest command from a user that counts as essential, in bytes. A decision with a long note does not.
     package static let maximumEssentialPayload = 2 << 10

@@ -137,9 +137,14 @@ struct WorkflowExecution: Sendable {
             supervisor.liftSuspension()
         }
         // The workflow waits while its tenant is far over its storage quota. A cancelled workflow must be able to end.
-        guard let reason = turn.quotaSuspension, !isCancelled, !freesStorage(workflow, turn) else { return true }
+        let oversized = turn.grainQuotaSuspension
+        guard let reason = oversized ?? turn.quotaSuspension, !isCancelled, !freesStorage(workflow, turn) else {
+            return true
+        }
         let suspension = Suspension(code: OrchestraError.Code.quotaExceeded.rawValue, message: reason)
         try supervisor.suspend(workflow, with: suspension, turn: &turn)
+        // Every check loads the whole history.
+        if oversized != nil { supervisor.checkAt = turn.now + .hours(1) }
         return false
     }
 
@@ -209,7 +214,7 @@ struct WorkflowExecution: Sendable {
                 if results.isEmpty, !hasMore {
                     supervisor.checkAt = nil
                     guard let (signal, request) = try inbox.takeNext(for: steps.pending, turn: turn) else {
-                        run.reservation?.markIdle(run, size: steps.pending.count)
+                        run.reservation?.markIdle(run, size: run.pendingSize)
                         // The next event then replays the function, which loads its values again.
                         if !run.loadedValues.mayStayWhileIdle { supervisor.evictRun() }
                         return nil

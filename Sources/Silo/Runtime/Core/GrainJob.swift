@@ -448,7 +448,10 @@ package struct GrainJob: Sendable {
         let limits = kind.environment.limits
         // Encode a new grain immediately, because the next turn must know whether the grain now has state.
         let state = checksEachTurn || isNew ? try encoded(result.grain) : nil
-        if input.caller.authority == .user { try checkQuota(after: turn, result.grain, input) }
+        if input.caller.authority == .user {
+            try checkQuota(after: turn, result.grain, input)
+            try checkGrainQuota(after: turn, input)
+        }
         let kept = try timersAfter(turn, input, limit: limits.maximumTimers)
         var outgoing = turn.outputs.outgoing
         if let reply = try reply(result.reply, to: input.replyAddress, of: turn) { outgoing.append(reply) }
@@ -513,6 +516,16 @@ package struct GrainJob: Sendable {
         guard turn.outputs.outgoingBytes == 0 else { throw refusal }
         if turn.outputs.completes && !isNew || !turn.outputs.cleared.isEmpty { return }
         guard try encoded(changed).bytes.count < encoded(currentGrain).bytes.count else { throw refusal }
+    }
+
+    /// Rejects a command that lengthens lists which are already too large to be loaded cheaply.
+    private func checkGrainQuota(after turn: Turn, _ input: TurnInput) throws {
+        guard case .call(let call) = input.source, !turn.outputs.appended.isEmpty, let refusal = turn.grainQuotaRefusal
+        else { return }
+        let isEssential = kind.environment.options.essentialCommands.contains(call.request.method)
+        guard isEssential || turn.outputs.completes || !turn.outputs.cleared.isEmpty else {
+            throw refusal
+        }
     }
 
     private func timersAfter(_ turn: Turn, _ input: TurnInput, limit: Int) throws -> [GrainTimer] {

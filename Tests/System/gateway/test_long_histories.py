@@ -1,0 +1,37 @@
+"""Tests that a tenant cannot make the history of one workflow grow without a limit."""
+
+import pytest
+from channels import READ, ChannelCase
+from running import eventually
+
+
+@pytest.mark.cluster(settings={"quota.tenant.grain.bytes": 3_000_000})
+class TestLongHistories(ChannelCase):
+    def repeat_until_refused(self, user, path, body):
+        """Sends a request that adds 500 kB to a history until it fails, and returns the problem."""
+        for _ in range(20):
+            status, answer = user.send("POST", path, body)
+            if status == 429:
+                return answer
+            assert status < 300, answer
+        raise AssertionError("The history has no limit.")
+
+    def test_resets_cannot_lengthen_a_history_without_end(self):
+        boss = self.user("boss", f"{READ},workflows:manage")
+        id = boss.start("Tagged", {"attributes": {}, "waits": True, "padding": "a" * 500_000})
+        eventually("the workflow waits", lambda: boss.get(f"/v1/workflows/{id}")["steps"])
+        problem = self.repeat_until_refused(boss, f"/v1/workflows/{id}/reset", {"to": "go"})
+        assert "quota.tenant.grain.bytes" in str(problem)
+        boss.call("POST", f"/v1/workflows/{id}/cancel", {})
+        assert boss.finish(id)["status"] == "cancelled"
+        boss.call("DELETE", f"/v1/workflows/{id}")
+
+    def test_unread_signals_cannot_keep_an_endless_history(self):
+        mallory = self.user("mallory")
+        id = mallory.start("conversation", {"agent": "clerk"})
+        eventually("the conversation waits", lambda: mallory.get(f"/v1/workflows/{id}")["steps"])
+        for _ in range(3):
+            mallory.call("POST", f"/v1/workflows/{id}/signals/unread", {"padding": "a" * 400_000})
+        invalid = {"text": 1, "padding": "a" * 500_000}
+        problem = self.repeat_until_refused(mallory, f"/v1/workflows/{id}/signals/message", invalid)
+        assert "quota.tenant.grain.bytes" in str(problem)
