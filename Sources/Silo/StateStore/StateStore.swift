@@ -191,23 +191,40 @@ package final class StateStore {
         }
     }
 
-    /// Returns a grain with all its lists. A grain that is not stored has no record and no pages.
-    package func read(_ id: GrainID) throws(StoreError) -> StoredGrain {
+    /// Reads a grain, or one part of it.
+    ///
+    /// - Parameters:
+    ///   - id: The grain.
+    ///   - lastPage: The last page of the previous part. Only the first part has the grain's own record.
+    ///   - maximumBytes: The size of the pages after which the part ends.
+    package func read(_ id: GrainID, after lastPage: PageKey? = nil, maximumBytes: Int = .max) throws(StoreError)
+        -> StoredGrain
+    {
         try access { database in
             let rows = try database.rows("SELECT id, checksum, value FROM grains WHERE key = ?", [id.storedKey]) {
                 row in
                 try (number: row.integer(0), record: row.checkedValue(1))
             }
             guard let grain = rows.first else { return StoredGrain(id: id) }
-            let pages = try database.rows(
-                "SELECT list, life, first, checksum, value FROM pages WHERE grain = ? ORDER BY list, life, first",
-                [grain.number]
+            var part = StoredGrain(id: id, record: lastPage == nil ? grain.record : nil)
+            var size = 0
+            // No list has an empty name.
+            let start = lastPage ?? PageKey(list: ListName(name: "", life: .min), first: .min)
+            try database.scan(
+                """
+                SELECT list, life, first, checksum, value FROM pages
+                WHERE grain = ? AND (list, life, first) > (CAST(? AS TEXT), ?, ?) ORDER BY list, life, first
+                """, [grain.number, start.list.name.sqlText, start.list.life, start.first]
             ) { row in
+                part.hasMorePages = size >= maximumBytes
+                guard !part.hasMorePages else { return false }
                 let key = try PageKey(list: ListName(name: row.text(0), life: row.integer(1)), first: row.integer(2))
                 let value: Bytes = try row.checkedValue(3) ?? []
-                return (key: key, value: value)
+                part.pages.append((key, value))
+                size += value.count
+                return true
             }
-            return StoredGrain(id: id, record: grain.record, pages: pages)
+            return part
         }
     }
 

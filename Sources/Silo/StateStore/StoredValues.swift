@@ -116,6 +116,8 @@ package struct StoredGrain: Sendable {
     package var record: Bytes?
     /// The pages, in the order of their elements within each list.
     package var pages: [(key: PageKey, value: Bytes)] = []
+    /// Whether this is only a part of the grain, after which more pages follow.
+    package var hasMorePages = false
 
     /// The size of the record and the pages, in bytes.
     package var size: Int { pages.reduce(record?.count ?? 0) { $0 + $1.value.count } }

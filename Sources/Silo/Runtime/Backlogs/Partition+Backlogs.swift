@@ -43,6 +43,12 @@ extension Partition {
         !isSuspicious && batch.isolation == .none && batch.contentAborts == 0 && pending.isEmpty
     }
 
+    /// Returns whether a tenant's part of a batch can wait in its backlog while a large grain is loaded.
+    func canWaitForLoad(_ batch: Batch) -> Bool {
+        if case .shared = batch.source, batch.finishedJobs != nil { return false }
+        return canSplit(batch)
+    }
+
     /// Returns whether the given tenants can wait for an unreachable grain while the other tenants continue.
     func canWaitInBacklogs(_ tenants: Set<Tenant>, of batch: Batch) -> Bool {
         guard case .backlog = batch.source else { return !tenants.contains(.none) && canSplit(batch) }
@@ -76,6 +82,19 @@ extension Partition {
             calls += part.calls
         }
         return PendingReplies(rejections: mailbox.putBack(calls))
+    }
+
+    /// Makes the backlog of a grain's tenant wait until that grain has been loaded.
+    ///
+    /// - Returns: The errors for the commands that no longer fit into the mailbox.
+    mutating func postpone(_ batch: Batch, untilLoaded grain: GrainID) -> PendingReplies {
+        let tenant = Tenant(owning: grain.key)
+        guard batch.finishedJobs != nil else {
+            return postpone(inputsOf: [tenant], in: batch, because: .loading(grain))
+        }
+        // Finished jobs must not run again only because their grains were evicted in the meantime.
+        moveToBacklogs(inputsOf: [tenant], in: batch, finishedJobs: nil) { $0.takeBack(finished: $1, loading: grain) }
+        return PendingReplies()
     }
 
     /// Passes each tenant's part of a batch to `place`, and queues the rest of the batch.
@@ -122,7 +141,11 @@ extension Partition {
     /// Updates the backlogs after a batch. Call it before the shared offsets advance.
     mutating func advanceBacklogs(past batch: Batch) {
         switch batch.source {
-        case .backlog(let tenant): backlogs.update(tenant) { $0.records.remove(batch.events) }
+        case .backlog(let tenant):
+            backlogs.update(tenant) { backlog in
+                backlog.records.remove(batch.events)
+                backlog.pinnedGrains = []
+            }
         case .shared:
             backlogs.updateAll { [processedOffsets] in
                 $0.records.read(sharedEvents: batch.events, from: processedOffsets)

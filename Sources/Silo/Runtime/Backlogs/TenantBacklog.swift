@@ -31,6 +31,8 @@ struct TenantBacklog: Sendable {
         case tooLarge
         /// A turn cannot reach a grain that it queries, so the records and reminders wait until an instant.
         case obstructed(until: ContinuousClock.Instant)
+        /// The inputs need a large grain, so they wait for the ``LargeGrainLoader``.
+        case loading(GrainID)
     }
 
     enum InputKind: CaseIterable { case calls, records, timers }
@@ -52,6 +54,12 @@ struct TenantBacklog: Sendable {
     var turns = Turns.idle
     /// The instant until which records and reminders wait because a grain that their turns query is unreachable.
     var obstructedUntil: ContinuousClock.Instant?
+    /// The large grain without which the backlog cannot continue.
+    var awaitedGrain: GrainID?
+    /// The large grains that were loaded for the next commit, and that must not be evicted before it.
+    var pinnedGrains: [GrainID] = []
+    /// The kind of the one input that the next batch has, so that it needs few large grains at once.
+    private var singleInput: InputKind?
     private(set) var isolation: Isolation?
     /// The maximum number of inputs of each kind in the next batch.
     private var batchSize: Int
@@ -75,7 +83,9 @@ struct TenantBacklog: Sendable {
 
     /// Returns whether the backlog has nothing to do, and is level with the shared offsets.
     func canClose(at sharedOffsets: [String: Int64], mailbox: CallMailbox) -> Bool {
-        guard startedBatch == nil, timers.isEmpty, records.isLevel(with: sharedOffsets) else { return false }
+        guard startedBatch == nil, awaitedGrain == nil, timers.isEmpty, records.isLevel(with: sharedOffsets) else {
+            return false
+        }
         // A shared batch would take all commands at once again.
         return batchSize == limits.maximumBatchRecords || !mailbox.contains { $0.tenant == tenant }
     }
@@ -84,9 +94,28 @@ struct TenantBacklog: Sendable {
     mutating func takeBack(_ batch: Batch, because reason: Postponement) {
         timers.prepend(contentsOf: batch.timers)
         switch reason {
+        case .loading(let grain):
+            let isCall = batch.calls.contains { $0.request.grain == grain }
+            let isTimer = batch.timers.contains { $0.remindedGrain == grain }
+            let kind: InputKind = isCall ? .calls : isTimer ? .timers : .records
+            singleInput = kind
+            batchSize = 1
+            // A record can need several grains. Any other input needs one, and a call may have been replaced.
+            if kind != .records || batch.inputCount > 1 { pinnedGrains = [] }
+            // The first input of a larger batch may not need the grain.
+            guard batch.inputCount == 1 else { return }
+            awaitedGrain = grain
+            pinnedGrains.append(grain)
         case .tooLarge: batchSize = max(batch.largestInputCount / 4, 1)
         case .obstructed(let instant): obstructedUntil = instant
         }
+    }
+
+    /// Takes back a batch that has finished in the background, but cannot commit because a large grain was evicted.
+    mutating func takeBack(finished batch: Batch, loading grain: GrainID) {
+        turns = .finished(batch)
+        awaitedGrain = grain
+        pinnedGrains.append(grain)
     }
 
     /// Runs as many of the next records and reminders one at a time as a batch of the previous owner can have had.
@@ -108,12 +137,18 @@ struct TenantBacklog: Sendable {
 
     /// Returns the batch that has finished in the background, or else forms the next one.
     mutating func nextBatch(_ conditions: Conditions, mailbox: inout CallMailbox) -> Batch? {
+        guard awaitedGrain == nil else { return nil }
         switch turns {
         case .running: return nil
         case .finished(let batch):
             turns = .idle
             return batch
         case .idle:
+            // A reminder may have to wait for an earlier record, so the other kinds are tried too.
+            for kind in singleInput.take().map({ [$0] + InputKind.allCases }) ?? [] {
+                if let batch = makeBatch(of: [kind], limit: 1, conditions, mailbox: &mailbox) { return batch }
+            }
+            pinnedGrains = []
             let batch =
                 isolation == nil
                 ? makeBatch(of: InputKind.allCases, limit: batchSize, conditions, mailbox: &mailbox)

@@ -138,6 +138,12 @@ struct TenantBacklogs: Sendable {
     /// The commands whose turns have started in the background.
     var startedCalls: [PendingCall] { backlogs.values.flatMap { $0.startedBatch?.calls ?? [] } }
 
+    /// The large grains that backlogs are waiting for.
+    var awaitedGrains: [GrainID] { batchOrder.compactMap { backlogs[$0]?.awaitedGrain } }
+
+    /// The large grains that were loaded for the next commits of backlogs.
+    var pinnedGrains: [GrainID] { backlogs.values.flatMap(\.pinnedGrains) }
+
     /// The grains that have a due reminder in a backlog.
     var remindedGrains: Set<GrainID> {
         let timers = backlogs.values.flatMap { $0.timers + ($0.startedBatch?.timers ?? []) }

@@ -97,14 +97,24 @@ final class BatchProcessor: PartitionComponent {
             // Finished jobs must not run again only because their grains were evicted in the meantime.
             let canPostpone = partition.canSplit(batch) && batch.finishedJobs == nil
             let divisible = canPostpone ? batch.divisibleTenants : []
-            let skipped: Set<GrainID>
+            let skipped: PartitionStorage.SkippedGrains
             do {
-                skipped = try await storage.load(grains) { divisible.contains($0) }
+                skipped = try await storage.load(grains, skipsLarge: partition.canWaitForLoad(batch)) {
+                    divisible.contains($0)
+                }
             } catch {
                 return error
             }
-            if skipped.isEmpty { return await runNow(batch, producer) }
-            postpone(Set(skipped.map { Tenant(owning: $0.key) }), in: batch, because: .tooLarge)
+            if let grain = skipped.large.first {
+                let tenant = Tenant(owning: grain.key)
+                if batch.finishedJobs != nil { host.reservedInBacklogs[tenant] = admission.reserved[tenant] }
+                context.metrics.splitBatches.increment()
+                partition.postpone(batch, untilLoaded: grain).send()
+                host.largeGrainDemand.notify()
+                return nil
+            }
+            if skipped.overTenantLimit.isEmpty { return await runNow(batch, producer) }
+            postpone(Set(skipped.overTenantLimit.map { Tenant(owning: $0.key) }), in: batch, because: .tooLarge)
             return nil
         case .oversized(let tenants):
             postpone(tenants, in: batch, because: .tooLarge)

@@ -184,7 +184,11 @@ final class DurableGrainCalls: PartitionComponent {
         func attempt() async -> Result<Void, KafkaError> {
             do throws(KafkaError) {
                 // Another query may have loaded the grain while this one was waiting.
-                if !partition.state.isResident(query.grain) { try await storage.load([query.grain]) }
+                guard !partition.state.isResident(query.grain) else { return .success(()) }
+                let skipped = try await storage.load([query.grain], skipsLarge: true)
+                if !skipped.large.isEmpty {
+                    try await storage.loadInParts(query.grain, isQueued: query.queuingTenant != nil)
+                }
                 return .success(())
             } catch {
                 return .failure(error)

@@ -35,6 +35,8 @@ struct PartitionContext: Sendable {
     var suspectGate: AsyncSemaphore
     /// Limits the number of each tenant's queries that are evaluated at a time.
     let queryQueues = TenantQueues(concurrency: 2 * ProcessInfo.processInfo.activeProcessorCount)
+    /// Limits the large grains that each tenant loads at a time, in all partitions of the silo.
+    let largeLoadQueues = TenantQueues(concurrency: 1)
     /// The blob store that in-memory grains reach through their client.
     var blobStore: (any BlobStore)?
     /// The silo's local stores, or `nil` if all state stays in memory.

@@ -25,6 +25,10 @@ final class PartitionHost {
     let work = AsyncNotification()
     /// Wakes the ``BacklogReader`` when a backlog may need more records from Kafka.
     let backlogDemand = AsyncNotification()
+    /// Wakes the ``LargeGrainLoader``.
+    let largeGrainDemand = AsyncNotification()
+    /// The large grains of each tenant that must be loaded because their reminders are due.
+    var dueLargeGrains: [Tenant: [GrainID]] = [:]
     /// Wakes the changelog follower when this silo is assigned the partition, or when a check of its progress is due.
     let assignment = AsyncNotification()
 

@@ -28,6 +28,7 @@ actor PartitionRuntime: SiloActor {
     private lazy var follower = ChangelogFollower(host: host, storage: storage, runtime: self)
     private lazy var takeover = PartitionTakeover(host: host, follower: follower)
     private lazy var batches = BatchProcessor(host: host, storage: storage)
+    private lazy var largeGrains = LargeGrainLoader(host: host, storage: storage)
     private lazy var durableCalls = DurableGrainCalls(host: host, storage: storage, runtime: self)
     private lazy var inMemoryCalls = InMemoryGrainCalls(host: host, runtime: self)
     /// Signals that the partition has capacity for more input records.
@@ -246,10 +247,12 @@ actor PartitionRuntime: SiloActor {
         let event = await withTaskGroup(of: Void.self) { group in
             group.addTask { await self.pump(inputs) }
             group.addTask { await self.readForBacklogs() }
+            group.addTask { await self.loadLargeGrains() }
             let event = await loop(producer)
             group.cancelAll()
             return event
         }
+        largeGrains.reset()
         await inputs.close()
         return event
     }
@@ -276,6 +279,17 @@ actor PartitionRuntime: SiloActor {
 
     private func readForBacklogs() async { await BacklogReader(host: host).run() }
 
+    private func loadLargeGrains() async {
+        await withDiscardingTaskGroup { group in
+            while !Task.isCancelled {
+                for grain in largeGrains.beginLoads() { group.addTask { await self.loadLargeGrain(grain) } }
+                await host.largeGrainDemand.wait()
+            }
+        }
+    }
+
+    private func loadLargeGrain(_ grain: GrainID) async { await largeGrains.load(grain) }
+
     private func loop(_ producer: any TransactionSink) async -> PartitionLifecycle.Event {
         defer { producer.announce(isBusy: false) }
         while true {
@@ -284,6 +298,7 @@ actor PartitionRuntime: SiloActor {
             let next = partition.next(at: now)
             capacity.notify()
             if !partition.backlogs.isEmpty { host.backlogDemand.notify() }
+            if !host.dueLargeGrains.isEmpty { host.largeGrainDemand.notify() }
             switch next {
             case .wait:
                 producer.announce(isBusy: false)

@@ -334,40 +334,105 @@ final class PartitionStorage: PartitionComponent {
         partition.state.stored?.timerCursor = TimerCursor(due: Timestamp(millisecondsSinceEpoch: .min))
     }
 
+    /// The grains that a load has left in the store.
+    struct SkippedGrains: Sendable {
+        /// The grains whose tenants had reached their limit.
+        var overTenantLimit: Set<GrainID> = []
+        /// The grains that must be loaded with ``PartitionStorage/loadInParts(_:isQueued:)``.
+        var large: [GrainID] = []
+    }
+
     /// Makes grains resident. They stay resident until the caller next suspends, or until its batch has ended.
     ///
     /// - Parameters:
     ///   - grains: The grains to load.
-    ///   - isLimited: Returns whether to stop loading a tenant's grains after ``GrainLimits/maximumTenantLoadBytes``.
-    /// - Returns: The grains that were not loaded because of that limit.
+    ///   - skipsLarge: Whether to skip a tenant's grains that exceed ``GrainLimits/maximumTenantLoadBytes``.
+    ///   - isLimited: Returns whether to stop loading a tenant's grains when they together reach that size.
     /// - Throws: ``KafkaError`` if the store fails or the partition's owner has changed.
-    @discardableResult
     func load(
-        _ grains: some Collection<GrainID>, limiting isLimited: @escaping @Sendable (Tenant) -> Bool = { _ in false }
-    ) async throws(KafkaError) -> Set<GrainID> {
+        _ grains: some Collection<GrainID>, skipsLarge: Bool,
+        limiting isLimited: @escaping @Sendable (Tenant) -> Bool = { _ in false }
+    ) async throws(KafkaError) -> SkippedGrains {
         let grains = Array(grains)
         let claim = partition.claim
-        for grain in grains { loading[grain, default: 0] += 1 }
-        defer {
-            for grain in grains { loading[grain] = loading[grain].flatMap { $0 > 1 ? $0 - 1 : nil } }
-        }
+        changeLoadCount(of: grains, by: 1)
+        defer { changeLoadCount(of: grains, by: -1) }
         let limit = partition.limits.maximumTenantLoadBytes
-        let stored = try await use { store throws(StoreError) in
+        let (stored, skipped) = try await use { store throws(StoreError) in
             var sizes: [Tenant: Int] = [:]
             var stored: [StoredGrain] = []
+            var skipped = SkippedGrains()
             for grain in grains {
                 let tenant = Tenant(owning: grain.key)
-                guard sizes[tenant, default: 0] < limit || !isLimited(tenant) else { continue }
-                let found = try store.read(grain)
+                // Finding out that a grain is large takes a read of the full limit, so one is enough.
+                let hasLarge = skipped.large.contains { tenant.owns($0.key) }
+                guard !hasLarge, sizes[tenant, default: 0] < limit || !isLimited(tenant) else {
+                    skipped.overTenantLimit.insert(grain)
+                    continue
+                }
+                let found = try store.read(grain, maximumBytes: skipsLarge && tenant != .none ? limit : .max)
                 sizes[tenant, default: 0] += found.size
-                stored.append(found)
+                if found.hasMorePages { skipped.large.append(grain) } else { stored.append(found) }
             }
-            return stored
+            return (stored, skipped)
         }
+        for (grain, items) in zip(stored.map(\.id), try await decode(stored, for: .none, under: claim)) {
+            makeResident(grain, items)
+        }
+        allowEviction()
+        return skipped
+    }
+
+    /// Makes a tenant's large grain resident, without occupying the store or the shared threads for long.
+    ///
+    /// - Parameters:
+    ///   - grain: The grain to load.
+    ///   - isQueued: Whether the load waits for the tenant's other large loads on this silo.
+    /// - Throws: ``KafkaError`` if the store fails, the partition's owner has changed, or the task is cancelled.
+    func loadInParts(_ grain: GrainID, isQueued: Bool) async throws(KafkaError) {
+        let claim = partition.claim
+        // If another load finishes first, the grain stays resident, so parts from different times are never combined.
+        changeLoadCount(of: [grain], by: 1)
+        defer { changeLoadCount(of: [grain], by: -1) }
+        func attempt() async -> Result<Void, KafkaError> {
+            do throws(KafkaError) {
+                return .success(try await readParts(of: grain, under: claim))
+            } catch {
+                return .failure(error)
+            }
+        }
+        let result: Result<Void, KafkaError>? =
+            if isQueued {
+                await context.largeLoadQueues.runUnlessCancelled(for: Tenant(owning: grain.key), attempt)
+            } else {
+                await attempt()
+            }
+        try (result ?? .failure(.closed("The load was cancelled."))).get()
+        allowEviction()
+    }
+
+    private func readParts(of grain: GrainID, under claim: Int64) async throws(KafkaError) {
+        let limit = partition.limits.maximumTenantLoadBytes
+        var items: [RestoredItem] = []
+        var lastPage: PageKey?
+        while !partition.state.isResident(grain) {
+            let part = try await use { [lastPage] store throws(StoreError) in
+                try store.read(grain, after: lastPage, maximumBytes: limit)
+            }
+            items += try await decode([part], for: Tenant(owning: grain.key), under: claim).joined()
+            guard part.hasMorePages else { return makeResident(grain, items) }
+            lastPage = part.pages.last?.key
+        }
+    }
+
+    /// Decodes grains on a tenant's threads, and checks that the partition is still served under the same claim.
+    private func decode(_ stored: [StoredGrain], for tenant: Tenant, under claim: Int64) async throws(KafkaError)
+        -> [[RestoredItem]]
+    {
         var decoded: [[RestoredItem]] = []
         var failure: (any Error)?
         do {
-            decoded = try await executor.offload { [decoder] in
+            decoded = try await executor.offload(for: tenant) { [decoder] in
                 var decoded: [[RestoredItem]] = []
                 for grain in stored { decoded.append(try await decoder.items(of: grain)) }
                 return decoded
@@ -379,13 +444,20 @@ final class PartitionStorage: PartitionComponent {
             throw partition.inputError ?? .closed("The partition has stopped serving.")
         }
         if let failure { throw discard(because: "A list cannot be decoded: \(failure)") }
-        for (grain, items) in zip(stored.map(\.id), decoded) {
-            partition.state.load(grain, items)
-            didUse(grain)
+        return decoded
+    }
+
+    private func makeResident(_ grain: GrainID, _ items: [RestoredItem]) {
+        partition.state.load(grain, items)
+        didUse(grain)
+        context.metrics.loadedGrains.increment()
+    }
+
+    private func changeLoadCount(of grains: [GrainID], by change: Int) {
+        for grain in grains {
+            let count = loading[grain, default: 0] + change
+            loading[grain] = count == 0 ? nil : count
         }
-        context.metrics.loadedGrains.increment(by: Int64(stored.count))
-        allowEviction()
-        return stored.count == grains.count ? [] : Set(grains).subtracting(stored.map(\.id))
     }
 
     /// Records that a grain was used, so that it is evicted after the others.
@@ -400,7 +472,7 @@ final class PartitionStorage: PartitionComponent {
         guard checkpoint != nil, partition.isServing, !partition.isDraining, partition.pending.isEmpty else { return }
         let time = partition.state.time(at: now)
         if exchange(&mayEvict, with: false), partition.state.residentBytes > budget {
-            let pinned = changedGrains.union(loading.keys)
+            let pinned = changedGrains.union(loading.keys).union(partition.backlogs.pinnedGrains)
             let recent = exchange(&recent, with: [])
             let size = budget / 4 * 3
             let reminded = partition.backlogs.remindedGrains
@@ -413,8 +485,12 @@ final class PartitionStorage: PartitionComponent {
             try store.grains(dueBy: time, from: cursor, limit: PartitionStorage.dueGrainLimit)
         }
         let missing = due.map(\.grain).filter { !partition.state.isResident($0) }
-        let skipped = missing.isEmpty ? [] : try await load(missing) { $0 != .none }
-        partition.state.stored?.timerCursor = due.first { skipped.contains($0.grain) }?.position ?? next
+        let queued = Set(host.dueLargeGrains.values.joined())
+        let wanted = missing.filter { !queued.contains($0) }
+        let skipped = wanted.isEmpty ? SkippedGrains() : try await load(wanted, skipsLarge: true) { $0 != .none }
+        for grain in skipped.large { host.dueLargeGrains[Tenant(owning: grain.key), default: []].append(grain) }
+        if !skipped.large.isEmpty { host.largeGrainDemand.notify() }
+        partition.state.stored?.timerCursor = due.first { skipped.overTenantLimit.contains($0.grain) }?.position ?? next
         requestTick()
     }
 

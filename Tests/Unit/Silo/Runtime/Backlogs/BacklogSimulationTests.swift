@@ -10,8 +10,8 @@ import Testing
 @testable import OrchestraGrains
 @testable import OrchestraSilo
 
-/// Drives a partition through random splits, aborts, reads and crashes, and checks that each input takes effect exactly
-/// once and in order. Batches are tiny, so that backlogs overflow all the time.
+/// Drives a partition through random splits, loads, aborts, reads and crashes, and checks that each input takes effect
+/// exactly once and in order. Batches are tiny, so that backlogs overflow all the time.
 @Suite(.timeLimit(.minutes(5))) struct BacklogSimulationTests {
     private struct Simulation {
         static let keys = ["~slow~a", "~slow~b", "~other~a", "~third~a", "plain"]
@@ -64,6 +64,9 @@ import Testing
             for tenant in partition.backlogs.runningTenants where !isDisturbed || happens(oneIn: 15) {
                 partition.finishTurns(
                     of: tenant, jobs: backgroundJobs.removeValue(forKey: tenant) ?? [], at: now.instant)
+            }
+            for grain in partition.backlogs.awaitedGrains where !isDisturbed || happens(oneIn: 4) {
+                partition.backlogs.update(Tenant(owning: grain.key)) { $0.awaitedGrain = nil }
             }
             let earlierTenants = partition.backlogs.tenants
             let next = partition.next(at: now)
@@ -151,6 +154,12 @@ import Testing
                 prepared.add(record, try #require(catalog.knownDisposition(of: record, at: origin)), poisonError: nil)
             }
             prepared.addCallsAndTimers(of: batch)
+            let grains = batch.finishedJobs?.map(\.grain) ?? prepared.inputs.map(\.grain)
+            if isDisturbed, partition.canWaitForLoad(batch), happens(oneIn: 12),
+                let large = grains.first(where: { Tenant(owning: $0.key) != .none })
+            {
+                return partition.postpone(batch, untilLoaded: large).send()
+            }
             let jobs = try batch.finishedJobs ?? runTurns(prepared, basis)
             let tenants = Set(jobs.map { Tenant(owning: $0.grain.key) }).sorted { $0.name < $1.name }
             #expect(tenants.allSatisfy { backgroundJobs[$0] == nil }, "a tenant runs one batch at a time")
