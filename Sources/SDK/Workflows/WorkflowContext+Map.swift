@@ -29,6 +29,7 @@ extension WorkflowContext {
         }
         // The tasks of all elements in progress are created before the first of them runs and counts toward a quota.
         let concurrency = min(concurrency, StepQuota.maximumPending)
+        try run.reserveRoom(forTasks: min(elements.underestimatedCount, concurrency))
         return try await withThrowingTaskGroup(of: (Int, Output).self) { group in
             var outputs: [Output?] = []
             for (index, element) in elements.enumerated() {

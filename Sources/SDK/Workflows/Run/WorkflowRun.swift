@@ -126,7 +126,9 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     /// Stops the function and discards whatever it still does.
     func evict() {
         guard !mailbox.hasEnded, mailbox.evict() else { return }
-        if let threads { threads.add(self) } else { drain() }
+        guard let threads else { return drain() }
+        // Without a tenant, turns share the pool, and must not wait for the many evictions after a handoff.
+        if reservation == nil { threads.add(self) } else { threads.add(evicted: self) }
     }
 
     // MARK: Executing jobs
@@ -298,6 +300,14 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     /// Throws ``RunEvicted`` if nothing that the function does has an effect anymore.
     func checkEviction() throws {
         if isCurrent, isUnwinding { throw RunEvicted() }
+    }
+
+    /// Makes room for the steps of child tasks before they are created, so that a refused fan-out costs little.
+    ///
+    /// - Throws: ``RunEvicted`` if the run is refused.
+    func reserveRoom(forTasks count: Int) throws {
+        guard isCurrent, !isUnwinding, count > RunCache.smallRun else { return }
+        if reservation?.grow(to: pendingSize + count) == false { throw suspend(for: RunCache.fullError) }
     }
 
     func updateMetadata(_ change: (inout RunMetadata) -> Void) {

@@ -60,7 +60,8 @@ final class WorkflowThreads: TaskExecutor, @unchecked Sendable {
 
     private let condition = NSCondition()
     private var ready: Deque<(run: WorkflowRun, since: ContinuousClock.Instant)> = []
-    private var turns: Deque<UnownedJob> = []
+    /// The turns and the evicted runs, which come before the ready runs.
+    private var urgent: Deque<Work> = []
     private var runners: [Runner] = []
     /// The number of queued and running work items, excluding those on replaced threads.
     private var busy = 0
@@ -86,21 +87,25 @@ final class WorkflowThreads: TaskExecutor, @unchecked Sendable {
         }
     }
 
-    func add(_ run: WorkflowRun) { add(.run(run)) }
+    func add(_ run: WorkflowRun) { add(.run(run), isUrgent: false) }
 
-    func enqueue(_ job: consuming ExecutorJob) { add(.turn(UnownedJob(job))) }
+    /// Adds a run that frees its memory when it gets a thread. The runs that need that memory must not overtake it.
+    func add(evicted run: WorkflowRun) { add(.run(run), isUrgent: true) }
+
+    func enqueue(_ job: consuming ExecutorJob) { add(.turn(UnownedJob(job)), isUrgent: true) }
 
     // Not inlined, because optimized code caches the result of `pthread_self()` across an `await`.
-    @inline(never) private func add(_ work: Work) {
+    @inline(never) private func add(_ work: Work, isUrgent: Bool) {
         let thread = pthread_self()
         let (wakesRunner, wakesWatchdog) = condition.withLock {
             if runners.isEmpty {
                 for _ in 0..<WorkflowThreads.count { start() }
                 begin("workflow-watch") { [self] in watch() }
             }
-            switch work {
-            case .turn(let job): turns.append(job)
-            case .run(let run): ready.append((run, .now))
+            if case .run(let run) = work, !isUrgent {
+                ready.append((run, .now))
+            } else {
+                urgent.append(work)
             }
             busy += 1
             let runsOnCurrentThread = busy <= WorkflowThreads.backlog && runners.contains { $0.thread == thread }
@@ -144,13 +149,13 @@ final class WorkflowThreads: TaskExecutor, @unchecked Sendable {
         condition.withLock {
             while !runner.isReplaced, !hasWork { condition.wait() }
             guard !runner.isReplaced else { return nil }
-            runner.work = turns.popFirst().map { .turn($0) } ?? .run(ready.removeFirst().run)
+            runner.work = urgent.popFirst() ?? .run(ready.removeFirst().run)
             runner.since = .now
             return runner.work
         }
     }
 
-    private var hasWork: Bool { !turns.isEmpty || !ready.isEmpty }
+    private var hasWork: Bool { !urgent.isEmpty || !ready.isEmpty }
 
     /// Checks the threads periodically while any of them is busy.
     private func watch() {

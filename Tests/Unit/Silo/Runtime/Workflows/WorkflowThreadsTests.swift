@@ -43,6 +43,34 @@ import Testing
         #expect(try await concurrency(ofFunctions: count, on: threads) { usleep(1_500_000) } <= Self.regularThreads + 2)
     }
 
+    @Test func anEvictedRunIsFreedBeforeTheQueuedRunsStart() async throws {
+        let threads = WorkflowThreads(maximumReplacedCount: 0)
+        let started = Locked(0)
+        let startedBeforeEnd = Locked<Int?>(nil)
+        let waiting = WorkflowRun(
+            { context in
+                defer { startedBeforeEnd.use { $0 = started.value } }
+                try await context.sleep(for: .hours(1), step: "wait")
+                return .empty
+            }, environment: WorkflowEnvironment(id: "~acme~w", logger: WorkflowEnvironment.silence), startedAt: .now,
+            validator: ReplayValidator(recorded: [], settledEvents: 0), threads: threads, watchdog: .disabled,
+            reservation: RunCache().reserve(1, for: Tenant(owning: "~acme~w"), limit: 100))
+        waiting.deliver([])
+        _ = await waiting.settle(limit: 1, bytes: 1)
+
+        let count = 20 * Self.regularThreads
+        _ = try await concurrency(ofFunctions: count, on: threads) {
+            let number = started.use { started in
+                started += 1
+                return started
+            }
+            if number == Self.regularThreads { waiting.evict() }
+            usleep(10_000)
+        }
+        try await eventually("the evicted function has ended") { startedBeforeEnd.value != nil }
+        #expect(startedBeforeEnd.value ?? count < count)
+    }
+
     #if os(Linux)
         @Test func aThreadThatComputesIsNotStalled() {
             var detector = StallDetector()
