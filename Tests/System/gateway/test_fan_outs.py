@@ -1,4 +1,4 @@
-"""Tests that a tenant's fan-outs take a bounded part of a silo and of the task topic, and that they still complete."""
+"""Tests that a tenant's fan-outs take a bounded part of a silo's memory, and that they still complete."""
 
 import psutil
 import pytest

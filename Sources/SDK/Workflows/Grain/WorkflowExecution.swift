@@ -106,9 +106,9 @@ struct WorkflowExecution: Sendable {
         guard workflow.isRunning else { return nil }
         turn.traceParent = workflow.tracer.traceParent
         turn.identity = try workflow.access.identity()
+        // Only successful results may wait for a replay. A failure or a signal often makes the function cancel steps.
         let areOnlyResults = !newEvents.isEmpty && newEvents.allSatisfy(steps.isSuccessfulWork)
         let events = try record(newEvents, in: &workflow, turn: &turn, rejectsOversized: rejectsOversized)
-        // Anything else, such as a failure or a signal, is likely to make the function cancel steps.
         let pendingCount = steps.pending.count
         let need = RunSupervisor.ReplayNeed(
             pendingCount: pendingCount, canWait: areOnlyResults && pendingCount > 0 && !isCancelled)

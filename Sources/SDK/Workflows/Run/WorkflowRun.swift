@@ -61,8 +61,8 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     private var hasEnded = false
     /// The number of steps that were rejected since the last event.
     private var rejections = 0
-    /// The tasks whose steps were rejected beyond that limit. They are resumed when the run stops, because a task that
-    /// is not resumed is never freed.
+    /// The tasks whose steps were rejected too often. They are resumed when the run stops, because a task that is not
+    /// resumed is never freed.
     private var parked: [UnsafeContinuation<StepCompletion, any Error>] = []
     /// The further rejections that a stopped fan-out may catch while it goes through its remaining elements.
     private var unwindingAllowance = 0

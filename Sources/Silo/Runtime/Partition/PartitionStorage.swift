@@ -336,7 +336,7 @@ final class PartitionStorage: PartitionComponent {
 
     /// The grains that a load has left in the store.
     struct SkippedGrains: Sendable {
-        /// The grains whose tenants had reached their limit.
+        /// The grains whose tenants had reached their limit, or already have a grain in `large`.
         var overTenantLimit: Set<GrainID> = []
         /// The grains that must be loaded with ``PartitionStorage/loadInParts(_:isQueued:)``.
         var large: [GrainID] = []
