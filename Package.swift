@@ -115,7 +115,7 @@ let package = Package(
         module("Core", [], path: "Sources/Support/Core"),
         module("Avro", ["OrchestraCore"], path: "Sources/Support/Avro"),
         module("Records", ["OrchestraAvro", "OrchestraCore"], path: "Sources/Support/Records"),
-        module("SQLite", [grdb], path: "Sources/Support/SQLite"),
+        module("SQLite", ["OrchestraCore", grdb], path: "Sources/Support/SQLite"),
 
         // Wrappers of C libraries.
         module("Compression", ["OrchestraCLZ4", "OrchestraCore"], path: "Sources/Support/Compression"),

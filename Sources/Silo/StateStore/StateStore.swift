@@ -34,7 +34,8 @@ package final class StateStore {
 
     private static let attributeCondition = "name = CAST(? AS TEXT) AND value = CAST(? AS TEXT)"
 
-    private let queue: DatabaseQueue
+    private var queue: DatabaseQueue
+    private let directory: String
     private let identity: String
     /// The position of the latest write, or `nil` if the store is new.
     package private(set) var checkpoint: Checkpoint?
@@ -71,12 +72,15 @@ package final class StateStore {
         } catch {
             throw StoreError(classifying: error)
         }
+        self.directory = directory
         self.identity = identity
         switch try access({ try Int.fetchOne($0, sql: "PRAGMA user_version") ?? 0 }) {
         case 0: try transaction { try $0.execute(sql: StateStore.schema) }
         case StateStore.formatVersion: break
         default: throw StoreError(.corrupt, "The store was written by another version.")
         }
+        // A crash may have interrupted a vacuum.
+        deleteCopy()
         checkpoint = try access { database in
             try database.rows("SELECT identity, next, complete_at, required_sequence FROM checkpoint") { row in
                 guard try row.text(0) == identity else {
@@ -139,11 +143,6 @@ package final class StateStore {
         return StoredTotals(growth.map { ($0.key, $0.value.grains, $0.value.bytes) })
     }
 
-    /// Empties the write-ahead log, which still has the earlier contents of changed pages.
-    package func truncateLog() throws(StoreError) {
-        try access { try $0.execute(sql: "PRAGMA wal_checkpoint(TRUNCATE)") }
-    }
-
     private func transaction(_ body: (Database) throws -> Void) throws(StoreError) {
         try access { database in
             try database.inTransaction(.immediate) {
@@ -160,6 +159,43 @@ package final class StateStore {
         } catch {
             throw StoreError(classifying: error)
         }
+    }
+
+    // MARK: Purging deleted data
+
+    /// Empties the write-ahead log, which still has the earlier contents of changed pages.
+    package func truncateLog() throws(StoreError) {
+        try access { try $0.execute(sql: "PRAGMA wal_checkpoint(TRUNCATE)") }
+    }
+
+    /// Replaces the store's file with a copy of its live rows, if the last vacuum is at least `interval` ago.
+    ///
+    /// The copy needs as much free space as those rows. A plain `VACUUM` would need twice as much, and half of it in
+    /// memory or in the system's temporary directory.
+    ///
+    /// - Returns: Whether the file was replaced.
+    package func vacuumIfDue(every interval: Duration, at now: Timestamp) throws(StoreError) -> Bool {
+        guard try access({ try $0.isVacuumDue(every: interval, at: now) }) else { return false }
+        defer { deleteCopy() }
+        try access { try $0.execute(sql: "VACUUM INTO ?", arguments: [copyPath]) }
+        // The old write-ahead log must never be applied to the copy.
+        try truncateLog()
+        do {
+            try queue.close()
+            let wasReplaced = rename(copyPath, queue.path) == 0
+            queue = try DatabaseQueue(path: queue.path, configuration: queue.configuration)
+            guard wasReplaced else { throw StoreError(.unavailable, "Cannot replace \(queue.path).") }
+        } catch {
+            throw StoreError(classifying: error)
+        }
+        try access { try $0.recordVacuum(at: now) }
+        return true
+    }
+
+    private var copyPath: String { directory + "/copy.sqlite" }
+
+    private func deleteCopy() {
+        for path in [copyPath, copyPath + "-journal"] { unlink(path) }
     }
 
     // MARK: Reading

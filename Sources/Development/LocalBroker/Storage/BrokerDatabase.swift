@@ -17,6 +17,7 @@ import OrchestraSQLite
 //     pending_offset              Offsets committed in transactions that are still open (GroupCoordinator).
 //     garbage                     Partitions of deleted topics, whose batches are being deleted in the background.
 //     setting                     The cluster ID and the next producer ID.
+//     last_vacuum                 The time at which the file was last rewritten (Maintenance).
 //
 // The Schema Registry keeps its own tables, with its own migrations, in the same database.
 

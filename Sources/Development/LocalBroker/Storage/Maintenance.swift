@@ -2,6 +2,7 @@ import GRDB
 import Logging
 import NIOCore
 import OrchestraCore
+import OrchestraSQLite
 
 /// The work for one maintenance round, as planned on the event loop.
 struct MaintenancePlan: Sendable {
@@ -9,8 +10,8 @@ struct MaintenancePlan: Sendable {
     var compactions: [CompactionRound] = []
     /// Whether a burst of writes has just ended.
     var didBurstEnd = false
-    /// Whether to empty the write-ahead log, which still has copies of deleted records.
-    var truncatesLog = false
+    /// The interval between two vacuums, if this round removes the copies of deleted records from the database's files.
+    var vacuumInterval: Duration?
 }
 
 // Maintenance removes old data. The event loop periodically selects the logs that need checking. This type then scans
@@ -54,12 +55,23 @@ struct Maintenance: Sendable {
             try await wait(for: durable)
             try await CompactionRound.delete(rows: Array(outcome.retiredMarkers.values), in: pool)
         }
-        if plan.truncatesLog {
-            _ = try await pool.writeWithoutTransaction { try $0.checkpoint(.truncate) }
-            eventLoop.execute { [core] in core.value.logTruncatedAt = Timestamp.now.millisecondsSinceEpoch }
-        }
+        if let interval = plan.vacuumInterval { try await purge(vacuumInterval: interval) }
         // A burst of writes leaves SQLite's page caches full, so release that memory.
         if plan.didBurstEnd { pool.releaseMemory() }
+    }
+
+    /// Vacuums the database if that is due, and empties the write-ahead log. Both have copies of deleted records.
+    private func purge(vacuumInterval: Duration) async throws {
+        do {
+            try await pool.writeWithoutTransaction { try $0.vacuumIfDue(every: vacuumInterval, at: .now) }
+        } catch let error as DatabaseError {
+            // Writes wait for each attempt, so the next round must not repeat it.
+            logger.warning(
+                "Cannot vacuum the database, so fragments of deleted records remain in it",
+                metadata: ["error": "\(error)", "next": "Check the free space in the data directory and in TMPDIR."])
+        }
+        _ = try await pool.writeWithoutTransaction { try $0.checkpoint(.truncate) }
+        eventLoop.execute { [core] in core.value.logTruncatedAt = Timestamp.now.millisecondsSinceEpoch }
     }
 
     private func apply(_ retention: Retention) async throws {
@@ -103,6 +115,19 @@ struct Maintenance: Sendable {
     }
 }
 
+extension Database {
+    /// Rewrites the broker's database if the last vacuum is at least `interval` ago.
+    func vacuumIfDue(every interval: Duration, at now: Timestamp) throws {
+        guard try isVacuumDue(every: interval, at: now) else { return }
+        // The temporary copy of the database may not fit into memory.
+        try execute(sql: "PRAGMA temp_store = FILE")
+        let result = Result { try execute(sql: "VACUUM") }
+        try applyCommonSettings()
+        try result.get()
+        try recordVacuum(at: now)
+    }
+}
+
 extension BrokerCore {
     private static let busyRoundBytes = 1 << 20
     private static let recheckMilliseconds: Int64 = 60_000
@@ -129,7 +154,8 @@ extension BrokerCore {
             }
         }
         let lag = catalog.byName.values.map(\.configuration.maximumCompactionLagMilliseconds).min() ?? .max
-        plan.truncatesLog = recordTime - logTruncatedAt >= lag / 2
+        // Silos set the lag to a sixth of the purge time, so the vacuums are a quarter of that time apart.
+        if recordTime - logTruncatedAt >= lag / 2 { plan.vacuumInterval = max(.milliseconds(lag) * 3 / 2, .minutes(1)) }
         return plan
     }
 

@@ -53,9 +53,7 @@ extension Node {
             }
         }
         configuration.purgeTime = context.configuration.optional(ConfigurationKeys.purgeTime)
-        if let purgeTime = configuration.purgeTime {
-            configuration.stores?.retention = min(.minutes(10), purgeTime / 3)
-        }
+        if let purgeTime = configuration.purgeTime { configuration.stores?.setPurgeTime(purgeTime) }
         configuration.restoreRate = context.configuration[ConfigurationKeys.siloRestoreRate]
         configuration.standbys = context.configuration[ConfigurationKeys.siloStandbys]
         configuration.acceptsInputGaps = context.configuration[ConfigurationKeys.siloInputGaps] == "accept"

@@ -33,6 +33,8 @@ struct PartitionContext: Sendable {
     var restoreGate: AsyncSemaphore
     /// Admits only one input at a time that is suspected of crashing the process.
     var suspectGate: AsyncSemaphore
+    /// Admits one vacuum of a local store at a time, because each needs free space on the disk.
+    var vacuumGate: AsyncSemaphore
     /// Limits the number of each tenant's queries that are evaluated at a time.
     let queryQueues = TenantQueues(concurrency: 2 * ProcessInfo.processInfo.activeProcessorCount)
     /// Limits the large grains that each tenant loads at a time, in all partitions of the silo.

@@ -129,12 +129,15 @@ actor PartitionRuntime: SiloActor {
         guard context.stores != nil else { return await runLifecycle() }
         await withDiscardingTaskGroup { group in
             group.addTask { await self.runStorage() }
+            group.addTask { await self.runVacuums() }
             await runLifecycle()
             group.cancelAll()
         }
     }
 
     private func runStorage() async { await storage.run() }
+
+    private func runVacuums() async { await storage.runVacuums() }
 
     private func runLifecycle() async {
         var directive = transition(.start)

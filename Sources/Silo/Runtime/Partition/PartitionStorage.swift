@@ -300,6 +300,36 @@ final class PartitionStorage: PartitionComponent {
         try await use { store throws(StoreError) in try store.truncateLog() }
     }
 
+    /// Vacuums the store whenever that is due, until the task is cancelled. Loads and writes wait for a vacuum.
+    func runVacuums() async {
+        guard let interval = context.stores?.vacuumInterval else { return }
+        let checkInterval = min(interval / 8, .minutes(1))
+        var delay = checkInterval
+        // The sleep fails only if the task is cancelled.
+        while (try? await context.clocks.sleep(delay)) != nil {
+            do {
+                try await context.vacuumGate.enter { try await vacuumIfDue(every: interval) }
+                delay = checkInterval
+            } catch {
+                logger.warning(
+                    "Cannot vacuum the local store, so fragments of deleted data remain in it",
+                    metadata: ["error": "\(error)"])
+                // Each attempt delays the partition, and may fill the disk for a moment.
+                delay = min(interval / 8, .hours(6))
+            }
+        }
+    }
+
+    private func vacuumIfDue(every interval: Duration) async throws(KafkaError) {
+        guard checkpoint != nil, !Task.isCancelled else { return }
+        let start = now
+        let hasVacuumed = try await use { store throws(StoreError) in
+            try store.vacuumIfDue(every: interval, at: start.wall)
+        }
+        guard hasVacuumed else { return }
+        logger.info("Vacuumed the local store", metadata: ["duration": "\(context.clocks.monotonic() - start.instant)"])
+    }
+
     private func fetchCandidate() async {
         guard needsCandidate, partition.isServing else { return }
         needsCandidate = false

@@ -1,11 +1,14 @@
 import Foundation
+import OrchestraGrains
 import OrchestraStateStore
 
 /// The location and the settings of a silo's local stores, one for each partition that it owns or follows.
 package struct LocalStores: Sendable {
     /// The time for which the store of a partition is kept after the silo has stopped following that partition. The
     /// partition often returns, for example after a rolling restart.
-    package var retention = Duration.seconds(600)
+    var retention = Duration.seconds(600)
+    /// The time between two vacuums of a store, which remove the fragments of deleted data from its file.
+    var vacuumInterval = Topics.defaultPurgeTime / 4
 
     /// The directory that contains the stores. No other silo may use it.
     package var directory: String
@@ -18,6 +21,12 @@ package struct LocalStores: Sendable {
     package var idleDirectories: @Sendable () -> [String] = { [] }
 
     package init(directory: String) { self.directory = directory }
+
+    /// Makes deleted data leave the stores within the given time.
+    package mutating func setPurgeTime(_ purgeTime: Duration) {
+        retention = min(retention, purgeTime / 3)
+        vacuumInterval = purgeTime / 4
+    }
 
     func directory(of partition: Int32) -> String { "\(directory)/\(partition)" }
 

@@ -301,7 +301,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
                 return try await monitor.verify(partition: partition, using: log)
             },
             restoreGate: AsyncSemaphore(limit: max(configuration.concurrentRestores, 1), on: executor),
-            suspectGate: AsyncSemaphore(limit: 1, on: executor),
+            suspectGate: AsyncSemaphore(limit: 1, on: executor), vacuumGate: AsyncSemaphore(limit: 1, on: executor),
             restoreThrottle: configuration.restoreRate > 0
                 ? RestoreThrottle(bytesPerSecond: configuration.restoreRate, clocks: configuration.clocks, on: executor)
                 : nil,

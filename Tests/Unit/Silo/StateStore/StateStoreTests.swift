@@ -185,14 +185,57 @@ import Testing
         #expect(#expect(throws: StoreError.self) { try open().read(id("a")) }?.kind == .corrupt)
     }
 
+    // MARK: Purging deleted data
+
+    private func files(containing text: String) throws -> [String] {
+        try FileManager.default.contentsOfDirectory(atPath: directory).filter { name in
+            try Data(contentsOf: URL(filePath: "\(directory)/\(name)")).firstRange(of: Data(text.utf8)) != nil
+        }
+    }
+
+    /// Rows move between pages while their neighbors are deleted, and leave copies behind.
+    @Test func aVacuumRemovesTheFragmentsOfDeletedRows() throws {
+        var random = SeededGenerator(seed: 1)
+        let store = try open()
+        #expect(try !store.vacuumIfDue(every: .seconds(60), at: time(0)))
+        let secrets = (0..<3_000).filter { $0 % 8 != 0 }
+        for number in 0..<3_000 {
+            let word = number % 8 == 0 ? "public " : "secret "
+            try write(["\(number)": put(String(repeating: word, count: .random(in: 3...100, using: &random)))], to: store)
+        }
+        var deletion = GrainWrite()
+        deletion.record = .delete
+        for number in secrets.shuffled(using: &random) { try write(["\(number)": deletion], to: store, offset: 7) }
+        #expect(try store.vacuumIfDue(every: .seconds(60), at: time(60_000)))
+        try store.truncateLog()
+        #expect(try files(containing: "secret").isEmpty)
+        #expect(try files(containing: "public") == ["state.sqlite"])
+        try write(["new": put("state")], to: store, offset: 8)
+        #expect(try store.totals().grains == 376)
+        #expect(#expect(throws: StoreError.self) { try open() }?.kind == .unavailable)
+    }
+
+    @Test func aRestartNeitherPostponesNorRepeatsAVacuum() throws {
+        try write(["a": put("state")], to: open(), offset: 7)
+        let results = try [0, 59_000, 60_000, 61_000, 120_000, 0].map { milliseconds in
+            try open().vacuumIfDue(every: .seconds(60), at: time(milliseconds))
+        }
+        #expect(results == [false, false, true, false, true, true])
+        #expect(try open().checkpoint?.offset == 7)
+    }
+
+    @Test func theCopyOfAnInterruptedVacuumIsDeleted() throws {
+        try write(["a": put("state")], to: open())
+        try Data("secret".utf8).write(to: URL(filePath: directory + "/copy.sqlite"))
+        #expect(try open().totals().grains == 1)
+        #expect(try files(containing: "secret").isEmpty)
+    }
+
     @Test func replacedValueLeavesAllFiles() throws {
         let store = try open()
         try write(["a": put(String(repeating: "secret ", count: 5_000))], to: store)
         try write(["a": put("other")], to: store)
         try store.truncateLog()
-        for name in try FileManager.default.contentsOfDirectory(atPath: directory) {
-            #expect(
-                try Data(contentsOf: URL(filePath: "\(directory)/\(name)")).firstRange(of: Data("secret".utf8)) == nil)
-        }
+        #expect(try files(containing: "secret").isEmpty)
     }
 }

@@ -42,6 +42,31 @@ struct DataDirectoryTests {
         #expect(offsets.map(\.committed.metadata).sorted() == texts)
     }
 
+    @Test("a vacuum removes the fragments of deleted rows")
+    func vacuumRemovesFragments() throws {
+        let directory = try TemporaryDirectory()
+        let database = try BrokerDatabase.open(directory: directory.path, syncsToDisk: false)
+        var random = SeededGenerator(seed: 1)
+        let start = Timestamp(millisecondsSinceEpoch: 0)
+        try database.pool.writeWithoutTransaction { connection in
+            try connection.vacuumIfDue(every: .seconds(60), at: start)
+            for id in 0..<3_000 {
+                let word = id % 8 == 0 ? "public " : "secret "
+                try connection.execute(
+                    sql: "INSERT INTO batch VALUES (?1, 1, ?1, ?1, 0, 0, 0, 0, 0, 0, NULL, ?2)",
+                    arguments: [id, String(repeating: word, count: .random(in: 3...100, using: &random))])
+            }
+            for id in (0..<3_000).shuffled(using: &random) where id % 8 != 0 {
+                try connection.execute(sql: "DELETE FROM batch WHERE id = ?", arguments: [id])
+            }
+            try connection.vacuumIfDue(every: .seconds(60), at: start + .seconds(60))
+            try connection.checkpoint(.truncate)
+        }
+        let contents = try Data(contentsOf: URL(filePath: database.pool.path))
+        #expect(contents.firstRange(of: Data("secret".utf8)) == nil)
+        #expect(contents.firstRange(of: Data("public".utf8)) != nil)
+    }
+
     @Test("a file that is not a database is rejected and left unchanged")
     func rejectsNonDatabaseFile() throws {
         let directory = try TemporaryDirectory()

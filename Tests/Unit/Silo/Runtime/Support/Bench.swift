@@ -81,6 +81,7 @@ final class PartitionBench: Sendable {
             clocks: clock.clocks, time: time, tombstoneRetention: Topics.tombstoneRetention,
             restoreGate: AsyncSemaphore(limit: 1, on: QueueExecutor.tests),
             suspectGate: AsyncSemaphore(limit: 1, on: QueueExecutor.tests),
+            vacuumGate: AsyncSemaphore(limit: 1, on: QueueExecutor.tests),
             stores: stores, restoreThrottle: pace, logger: quiet)
         // No other silo can take over the partition, so the default lease never expires.
         if lease == nil { context.lease.use { $0.renew(sentAt: clock.monotonic + .days(100_000)) } }
