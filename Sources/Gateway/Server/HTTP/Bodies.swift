@@ -220,10 +220,7 @@ struct RequestBodies: Sendable {
     {
         guard !text.isEmpty else { return .none }
         do {
-            var parser = JSONParser(Array(text), replacesUnpairedSurrogates: replacesUnpairedSurrogates)
-            let value = try parser.value()
-            try parser.end()
-            return .some(value)
+            return .some(try JSONValue(parsing: text, replacesUnpairedSurrogates: replacesUnpairedSurrogates))
         } catch {
             var problem = Problem.invalid(error.description, "Send JSON in UTF-8.")
             problem.place = error.place

@@ -51,9 +51,8 @@ struct SocketRequest {
     /// contain half of a surrogate pair.
     private static func parseObject(_ text: String) -> [String: JSONValue]? {
         if let value = try? JSONValue(parsing: text) { return value.objectValue }
-        var parser = JSONParser(Array(text.utf8), replacesUnpairedSurrogates: true)
-        guard let members = (try? parser.value())?.objectValue, (try? parser.end()) != nil else { return nil }
-        return members["type"]?.stringValue == Kind.send.rawValue ? members : nil
+        let members = (try? JSONValue(parsing: text.utf8, replacesUnpairedSurrogates: true))?.objectValue
+        return members?["type"]?.stringValue == Kind.send.rawValue ? members : nil
     }
 
     /// - Throws: ``Problem`` for an unknown type.

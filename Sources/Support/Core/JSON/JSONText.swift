@@ -3,7 +3,12 @@ extension JSONValue {
     ///
     /// - Throws: ``JSONParseError`` if the text is not valid JSON or an object has duplicate member names.
     public init(parsing text: some Collection<UInt8>) throws(JSONParseError) {
-        var parser = JSONParser(Array(text))
+        try self.init(parsing: text, replacesUnpairedSurrogates: false)
+    }
+
+    /// Parses one JSON document from UTF-8 bytes, and optionally replaces half of a surrogate pair with U+FFFD.
+    package init(parsing text: some Collection<UInt8>, replacesUnpairedSurrogates: Bool) throws(JSONParseError) {
+        var parser = JSONParser(Array(text), replacesUnpairedSurrogates: replacesUnpairedSurrogates)
         self = try parser.value()
         try parser.end()
     }
