@@ -181,31 +181,19 @@ final class DurableGrainCalls: PartitionComponent {
 
     /// Loads the grain of a query. A tenant loads only a few at a time, because a grain can be large.
     private func load(for query: GrainCallRequest) async throws(OrchestraError) {
-        func attempt() async -> Result<Void, KafkaError> {
-            do throws(KafkaError) {
+        let queue = query.queuingTenant ?? .none
+        let loaded: Void?
+        do {
+            loaded = try await context.queryQueues.runUnlessCancelled(for: queue) { () throws(KafkaError) in
                 // Another query may have loaded the grain while this one was waiting.
-                guard !partition.state.isResident(query.grain) else { return .success(()) }
+                guard !partition.state.isResident(query.grain) else { return }
                 let skipped = try await storage.load([query.grain], skipsLarge: true)
-                if !skipped.large.isEmpty {
-                    try await storage.loadInParts(query.grain, isQueued: query.queuingTenant != nil)
-                }
-                return .success(())
-            } catch {
-                return .failure(error)
+                if !skipped.large.isEmpty { try await storage.loadInParts(query.grain, queue: queue) }
             }
-        }
-        let result: Result<Void, KafkaError>? =
-            if let tenant = query.queuingTenant {
-                await context.queryQueues.runUnlessCancelled(for: tenant, attempt)
-            } else {
-                await attempt()
-            }
-        switch result {
-        case .success: return
-        case nil: throw .late(query)
-        case .failure(let error):
+        } catch {
             throw OrchestraError(.unavailable, "Could not load \(query.grain).", nextStep: "Try again.", cause: error)
         }
+        guard loaded != nil else { throw .late(query) }
     }
 
     /// Returns whether a query can run on the silo's executor, because it runs no application code and reads little

@@ -368,7 +368,7 @@ final class PartitionStorage: PartitionComponent {
     struct SkippedGrains: Sendable {
         /// The grains whose tenants had reached their limit, or already have a grain in `large`.
         var overTenantLimit: Set<GrainID> = []
-        /// The grains that must be loaded with ``PartitionStorage/loadInParts(_:isQueued:)``.
+        /// The grains that must be loaded with ``PartitionStorage/loadInParts(_:queue:)``.
         var large: [GrainID] = []
     }
 
@@ -417,27 +417,17 @@ final class PartitionStorage: PartitionComponent {
     ///
     /// - Parameters:
     ///   - grain: The grain to load.
-    ///   - isQueued: Whether the load waits for the tenant's other large loads on this silo.
+    ///   - queue: The tenant behind whose other large loads on this silo the load waits, or `.none` to start at once.
     /// - Throws: ``KafkaError`` if the store fails, the partition's owner has changed, or the task is cancelled.
-    func loadInParts(_ grain: GrainID, isQueued: Bool) async throws(KafkaError) {
+    func loadInParts(_ grain: GrainID, queue: Tenant) async throws(KafkaError) {
         let claim = partition.claim
         // If another load finishes first, the grain stays resident, so parts from different times are never combined.
         changeLoadCount(of: [grain], by: 1)
         defer { changeLoadCount(of: [grain], by: -1) }
-        func attempt() async -> Result<Void, KafkaError> {
-            do throws(KafkaError) {
-                return .success(try await readParts(of: grain, under: claim))
-            } catch {
-                return .failure(error)
-            }
+        let loaded: Void? = try await context.largeLoadQueues.runUnlessCancelled(for: queue) { () throws(KafkaError) in
+            try await readParts(of: grain, under: claim)
         }
-        let result: Result<Void, KafkaError>? =
-            if isQueued {
-                await context.largeLoadQueues.runUnlessCancelled(for: Tenant(owning: grain.key), attempt)
-            } else {
-                await attempt()
-            }
-        try (result ?? .failure(.closed("The load was cancelled."))).get()
+        guard loaded != nil else { throw .closed("The load was cancelled.") }
         allowEviction()
     }
 
