@@ -71,7 +71,7 @@ struct PendingSteps: Sendable, Sequence {
     subscript(number number: Int) -> PendingStep? { position(of: number).map { chunks[$0.chunk].steps[$0.index] } }
 
     subscript(named name: String) -> PendingStep? {
-        chunks.first { $0.names.contains(name) }?.steps.first { $0.name == name }
+        position(named: name).map { chunks[$0.chunk].steps[$0.index] }
     }
 
     /// Changes a step, if it is pending. The closure must not change the step's name or number.
@@ -83,14 +83,19 @@ struct PendingSteps: Sendable, Sequence {
 
     /// Removes and returns a step, or returns `nil` if it is not pending.
     mutating func remove(named name: String) -> PendingStep? {
-        guard let chunk = chunks.firstIndex(where: { $0.names.contains(name) }),
-            let index = chunks[chunk].steps.firstIndex(where: { $0.name == name })
-        else { return nil }
+        guard let (chunk, index) = position(named: name) else { return nil }
         let step = chunks[chunk].steps.remove(at: index)
         chunks[chunk].names.remove(name)
         chunks[chunk].refresh()
         if chunks[chunk].steps.isEmpty { chunks.remove(at: chunk) }
         return step
+    }
+
+    private func position(named name: String) -> (chunk: Int, index: Int)? {
+        guard let chunk = chunks.firstIndex(where: { $0.names.contains(name) }),
+            let index = chunks[chunk].steps.firstIndex(where: { $0.name == name })
+        else { return nil }
+        return (chunk, index)
     }
 
     private func position(of number: Int) -> (chunk: Int, index: Int)? {
