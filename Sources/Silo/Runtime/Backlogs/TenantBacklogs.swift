@@ -16,8 +16,9 @@ import OrchestraKafka
 /// 4. When the backlog has caught up with the shared offsets, it is closed.
 ///
 /// A tenant also gets a backlog if a batch would load or write too much for it. Its inputs then run in smaller batches.
-/// It gets one too if its turn cannot reach another grain, which the tenant can cause by overloading that grain, or if
-/// its records flood the partition. See ``Partition/openBacklogsForFloods(at:)``.
+/// It gets one too if its turn cannot reach another grain, which the tenant can cause by overloading that grain, if its
+/// output waits for the ``CommitWindow``, or if its records flood the partition. See
+/// ``Partition/openBacklogsForFloods(at:)``.
 ///
 /// Every commit records the offsets of all backlogs. A record has been processed if it is before the offset of its
 /// tenant's backlog, or, if the tenant has no backlog, before the shared offset. Each record is therefore still

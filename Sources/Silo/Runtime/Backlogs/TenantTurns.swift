@@ -3,6 +3,8 @@ import OrchestraGrains
 import Synchronization
 
 /// Runs the jobs of each tenant on a ``TurnExecutor`` of its own, so that a batch can stop waiting for a slow tenant.
+///
+/// A tenant also counts as slow until the ``CommitWindow`` admits the output of its finished jobs.
 final class TenantTurns: Sendable {
     /// The jobs of a batch at the time when it stops waiting.
     struct Results: Sendable {
@@ -38,10 +40,10 @@ final class TenantTurns: Sendable {
         }
 
         /// Ends the wait, and returns the action that resumes the batch outside the lock.
-        mutating func endWait(_ wait: Wait) -> () -> Void {
+        mutating func endWait(_ wait: Wait, isAdmitted: (Tenant) -> Bool) -> () -> Void {
             var results = Results()
             for tenant in wait.tenants {
-                if let jobs = finished.removeValue(forKey: tenant) {
+                if isAdmitted(tenant), let jobs = finished.removeValue(forKey: tenant) {
                     // Appending would copy the jobs, and most batches have only one tenant.
                     if results.finishedJobs.isEmpty {
                         results.finishedJobs = jobs
@@ -60,11 +62,17 @@ final class TenantTurns: Sendable {
 
     private let state = Mutex(State())
     private let clocks: Clocks
-    private let makeExecutor: @Sendable (Tenant) -> TurnExecutor
+    private let limits: GrainLimits
+    private let partition: Int32
+    private let window: CommitWindow
+    private let taskExecutor: (any TaskExecutor)?
 
-    init(clocks: Clocks, makeExecutor: @escaping @Sendable (Tenant) -> TurnExecutor) {
-        self.clocks = clocks
-        self.makeExecutor = makeExecutor
+    init(context: PartitionContext) {
+        clocks = context.clocks
+        limits = context.origin.limits
+        partition = context.origin.partition
+        window = context.commitWindow
+        taskExecutor = context.taskExecutor
     }
 
     /// The number of abandoned turns whose tasks are still running.
@@ -98,7 +106,7 @@ final class TenantTurns: Sendable {
                 state.removeIdleExecutors()
                 while !groups.isEmpty {
                     let (tenant, jobs) = groups.removeFirst()
-                    let executor = state.executors[tenant] ?? makeExecutor(tenant)
+                    let executor = state.executors[tenant] ?? makeExecutor(for: tenant)
                     state.executors[tenant] = executor
                     executor.start(jobs) { [generation = state.generation] jobs in
                         self.finish(jobs, of: tenant, generation: generation)
@@ -106,6 +114,12 @@ final class TenantTurns: Sendable {
                 }
             }
         }
+    }
+
+    private func makeExecutor(for tenant: Tenant) -> TurnExecutor {
+        TurnExecutor(
+            for: tenant, turnTime: limits.turnTime, concurrency: limits.maximumConcurrentTurns, clocks: clocks,
+            executor: taskExecutor)
     }
 
     private static func grouped(_ jobs: consuming [GrainJob]) -> [(tenant: Tenant, jobs: [GrainJob])] {
@@ -130,10 +144,17 @@ final class TenantTurns: Sendable {
         let resume = state.withLock { state -> (() -> Void)? in
             guard state.generation == generation else { return nil }
             state.finished[tenant] = jobs
+            if let budget = jobs[0].outputBudget, !budget.isExceeded {
+                window.join(tenant, partition: partition, bytes: budget.spentBytes)
+            }
             guard let wait = state.wait, wait.tenants.allSatisfy({ state.finished[$0] != nil }) else { return nil }
-            return state.endWait(wait)
+            return state.endWait(wait, isAdmitted: isAdmitted)
         }
         resume?()
+    }
+
+    private func isAdmitted(_ tenant: Tenant) -> Bool {
+        tenant == .none || window.admits(tenant, partition: partition)
     }
 
     // MARK: Ticks
@@ -149,17 +170,17 @@ final class TenantTurns: Sendable {
             guard let wait = state.wait, let deadline = wait.deadline, deadline <= instant,
                 !wait.tenants.contains(.none) || state.finished[.none] != nil
             else { return nil }
-            return state.endWait(wait)
+            return state.endWait(wait, isAdmitted: isAdmitted)
         }
         resume?()
     }
 
-    /// Removes and returns the finished jobs of a tenant that a batch has left behind.
+    /// Removes and returns the finished jobs of a tenant that a batch has left behind, once they may be committed.
     func takeFinishedJobs(of tenant: Tenant) -> [GrainJob]? {
         state.withLock { state in
-            guard state.background.contains(tenant), let jobs = state.finished.removeValue(forKey: tenant) else {
-                return nil
-            }
+            guard state.background.contains(tenant), isAdmitted(tenant),
+                let jobs = state.finished.removeValue(forKey: tenant)
+            else { return nil }
             state.background.removeAll { $0 == tenant }
             return jobs
         }
@@ -170,6 +191,7 @@ final class TenantTurns: Sendable {
         state.withLock { state in
             for tenant in exchange(&state.background, with: []) { state.executors[tenant]?.cancel() }
             state.finished = [:]
+            window.leave(partition: partition) { _ in false }
             state.generation += 1
         }
     }

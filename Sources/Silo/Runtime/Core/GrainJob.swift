@@ -61,6 +61,9 @@ package struct GrainJob: Sendable {
     /// The replies to the commands that callers are waiting for.
     package private(set) var replies: [CompletedReply] = []
 
+    /// The budget that counts what the job writes. If it is exceeded, the job stops early and must not be committed.
+    var outputBudget: OutputBudget?
+
     private let constants: Constants
     private var value: Value
     private var timers: [GrainTimer]
@@ -135,7 +138,7 @@ package struct GrainJob: Sendable {
     /// Whether the job has changed since it was created, apart from decoding the state.
     private var hasMoved: Bool { !verdicts.isEmpty || attempts > 0 || checksEachTurn != (inputs.count == 1) }
     package var isFinished: Bool {
-        if blocked != nil { return true }
+        if blocked != nil || outputBudget?.isExceeded == true { return true }
         if case .changed(_, nil) = value { return false }
         return verdicts.count == inputs.count
     }
@@ -266,38 +269,8 @@ package struct GrainJob: Sendable {
         if let committed, record.hasSameContent(as: committed) { return nil }
         record.version = constants.sequence
         record.committedAt = now
-        return GrainCommit(grain: grain, record: record, live: live, appended: appendedPages)
-    }
-
-    /// The approximate size of what the finished job writes to Kafka, in bytes.
-    var outputSize: Int {
-        var size = lists.appended.values.joined().reduce(0) { $0 + $1.count }
-        if case .changed(_, let state?) = value { size += state.bytes.count }
-        for case .done(let outgoing, let reply) in verdicts {
-            size += outgoing.reduce(reply?.count ?? 0) { $0 + $1.value.count }
-        }
-        return size
-    }
-
-    /// The appended list elements, split into pages that each fit in one Kafka record.
-    private var appendedPages: [(list: ListID, first: Int64, elements: [Bytes])] {
-        // A page stays below Kafka's default record limit of one megabyte, unless a single element exceeds it.
-        let limit = min(kind.environment.limits.maximumRecordSize / 2, 768 << 10)
-        var pages: [(list: ListID, first: Int64, elements: [Bytes])] = []
-        for list in lists.lists {
-            let elements = lists.appended[list.name, default: []]
-            let id = ListID(grain: grain, name: list.name, life: list.life)
-            var size = limit
-            for (index, element) in elements.enumerated() {
-                if size + element.count > limit {
-                    pages.append((id, list.count - Int64(elements.count - index), []))
-                    size = 0
-                }
-                pages[pages.count - 1].elements.append(element)
-                size += element.count
-            }
-        }
-        return pages
+        let pages = lists.appendedPages(of: grain, limits: kind.environment.limits)
+        return GrainCommit(grain: grain, record: record, live: live, appended: pages)
     }
 
     /// Encodes the state once, after the last turn. If the state cannot be stored, the job restarts and encodes the
@@ -305,7 +278,9 @@ package struct GrainJob: Sendable {
     private mutating func encodeState() {
         guard case .changed(let grain, nil) = value else { return }
         do {
-            value = .changed(grain, try encoded(grain))
+            let state = try encoded(grain)
+            value = .changed(grain, state)
+            outputBudget?.spend(state.bytes.count)
         } catch {
             value = constants.value
             timers = committed?.timers ?? []
@@ -465,7 +440,9 @@ package struct GrainJob: Sendable {
             timers = kept
             lists.clear(turn.outputs.cleared)
             lists.append(turn.outputs.appended, life: constants.sequence)
+            outputBudget?.spend(turn.outputs.appended.values.joined().reduce(state?.bytes.count ?? 0) { $0 + $1.count })
         }
+        outputBudget?.spend(outgoing.reduce(result.reply?.count ?? 0) { $0 + $1.size })
         if case .call(let call) = input.source {
             let reply = CompletedReply(call.request, reply: result.reply ?? [], at: now, limits: limits)
             replies.append(reply)

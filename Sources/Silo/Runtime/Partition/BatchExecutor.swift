@@ -11,9 +11,9 @@ struct BatchExecutor: Sendable {
     enum Outcome {
         case done(Result<BatchOutput, any Error>)
         case blocked([GrainJob])
-        /// The turns of some tenants are slow, and continue in the background.
+        /// The turns of some tenants are slow, or their output must wait. They continue in the background.
         case split(TenantTurns.Results)
-        /// These tenants have written too much for one transaction, which all other tenants would have to wait for.
+        /// The jobs of these tenants have exceeded their ``OutputBudget``.
         case oversized(Set<Tenant>)
         /// No turn has run, because decoding the record at this index needs the registry, which is unreachable.
         case undecoded(Int)
@@ -59,10 +59,9 @@ struct BatchExecutor: Sendable {
         if let time = batch.finishedJobs?.first?.now { basis.advance(to: time) }
         let empty = basis.output(of: batch)
         let consumed = batch.recordCount + (batch.commitsPositions ? 1 : 0)
-        let canSplit = basis.splitTimeout != nil
         let conclude = { @Sendable [prepared] (jobs: [GrainJob]) -> Outcome in
             if jobs.indices.contains(where: { jobs[$0].blocked != nil }) { return .blocked(jobs) }
-            let oversized = canSplit ? BatchExecutor.oversizedTenants(of: jobs, in: batch, origin.limits) : []
+            let oversized = BatchExecutor.oversizedTenants(of: jobs)
             guard oversized.isEmpty else { return .oversized(oversized) }
             var output = empty
             return .done(
@@ -73,19 +72,30 @@ struct BatchExecutor: Sendable {
         calls.isPoisonMessage = batch.poisonError != nil
         calls.quota = admission.decisions
         calls.rejection = batch.rejection
-        return await turns.run(basis.jobs(for: prepared, catalog, calls: calls), timeout: basis.splitTimeout) {
-            results in
+        var jobs = basis.jobs(for: prepared, catalog, calls: calls)
+        if basis.splitTimeout != nil { addOutputBudgets(to: &jobs, of: batch) }
+        return await turns.run(consume jobs, timeout: basis.splitTimeout) { results in
             results.slowTenants.isEmpty ? conclude(results.finishedJobs) : .split(results)
         }
     }
 
-    private static func oversizedTenants(of jobs: [GrainJob], in batch: Batch, _ limits: GrainLimits) -> Set<Tenant> {
-        var sizes: [Tenant: Int] = [:]
+    /// Gives the jobs of each tenant a common budget. Grains without a tenant get none.
+    private func addOutputBudgets(to jobs: inout [GrainJob], of batch: Batch) {
+        var budgets: [Tenant: OutputBudget] = [:]
+        lazy var divisibleTenants = batch.divisibleTenants
         for index in jobs.indices {
             let tenant = Tenant(owning: jobs[index].grain.key)
-            if tenant != .none { sizes[tenant, default: 0] += jobs[index].outputSize }
+            guard tenant != .none else { continue }
+            if budgets[tenant] == nil {
+                let limit = divisibleTenants.contains(tenant) ? context.origin.limits.maximumTenantOutputBytes : nil
+                budgets[tenant] = OutputBudget(limit: limit)
+            }
+            jobs[index].outputBudget = budgets[tenant]
         }
-        let oversized = sizes.filter { _, size in size > limits.maximumTenantOutputBytes }
-        return oversized.isEmpty ? [] : batch.divisibleTenants.intersection(oversized.keys)
+    }
+
+    private static func oversizedTenants(of jobs: [GrainJob]) -> Set<Tenant> {
+        let oversized = jobs.indices.lazy.filter { jobs[$0].outputBudget?.isExceeded == true }
+        return Set(oversized.map { Tenant(owning: jobs[$0].grain.key) })
     }
 }

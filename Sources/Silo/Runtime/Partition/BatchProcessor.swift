@@ -17,15 +17,8 @@ final class BatchProcessor: PartitionComponent {
 
     init(host: PartitionHost, storage: PartitionStorage) {
         self.storage = storage
-        let context = host.context
-        let limits = host.context.origin.limits
-        let turns = TenantTurns(clocks: context.clocks) { tenant in
-            TurnExecutor(
-                for: tenant, turnTime: limits.turnTime, concurrency: limits.maximumConcurrentTurns,
-                clocks: context.clocks, executor: context.taskExecutor)
-        }
         self.host = host
-        batches = BatchExecutor(context: context, logger: host.logger, turns: turns)
+        batches = BatchExecutor(context: host.context, logger: host.logger, turns: TenantTurns(context: host.context))
     }
 
     /// Whether turns are running, and so need ticks.
@@ -60,6 +53,9 @@ final class BatchProcessor: PartitionComponent {
     ///
     /// - Returns: An error if the partition can no longer be served, or `nil`.
     func run(_ batch: Batch, _ producer: any TransactionSink) async -> KafkaError? {
+        defer {
+            context.commitWindow.leave(partition: host.number) { partition.backlogs[$0]?.startedBatch != nil }
+        }
         guard batch.isSuspect else { return await runNow(batch, producer) }
         // The process runs one suspect input at a time, so that a crash can be attributed to it.
         return await context.suspectGate.enter {

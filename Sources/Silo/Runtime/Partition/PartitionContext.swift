@@ -39,6 +39,8 @@ struct PartitionContext: Sendable {
     let queryQueues = TenantQueues(concurrency: 2 * ProcessInfo.processInfo.activeProcessorCount)
     /// Limits the large grains that each tenant loads at a time, in all partitions of the silo.
     let largeLoadQueues = TenantQueues(concurrency: 1)
+    /// Limits the output that each tenant commits at a time, in all partitions of the silo.
+    var commitWindow = CommitWindow(capacity: 1 << 20)
     /// The blob store that in-memory grains reach through their client.
     var blobStore: (any BlobStore)?
     /// The silo's local stores, or `nil` if all state stays in memory.

@@ -136,6 +136,52 @@ import Testing
         }
     }
 
+    @Test func aBatchStartsNoTurnsAfterATenantsOutputIsTooLarge() async throws {
+        let bench = try PartitionBench { $0.maximumTenantOutputBytes = 4_500 }
+        for _ in 0..<256 { try bench.order("shout 1000", key: "~loud~counter") }
+        try await bench.serve { bench in
+            try await waitForBacklogsToClose(on: bench)
+            #expect(try await bench.total("~loud~counter") == 256)
+        }
+        // Each turn notes the total that it has reached. If an abandoned batch had run all its turns, the last total
+        // would have been reached in the first batch and again in the last one.
+        #expect(Counter.probe.count(of: "shout ~loud~counter 256") == 1)
+    }
+
+    @Test func aTenantsLargeOutputWaitsForItsOtherCommitsWhileOthersContinue() async throws {
+        let bench = try PartitionBench()
+        let window = bench.runtime.context.commitWindow
+        let tenant = Tenant(owning: "~bulk~counter")
+        window.join(tenant, partition: 7, bytes: 1 << 20)
+        try await bench.serve { bench in
+            #expect(try await bench.grain("~bulk~small").send(Add(amount: 1)) == 1)
+            try bench.order("shout 100000", key: "~bulk~counter")
+            try await eventually("the tenant waits") { bench.runtime.withPartition { !$0.backlogs.isEmpty } }
+            try bench.order("shout 100000", key: "~acme~counter")
+            try await eventually("the other tenant has run") { try await bench.total("~acme~counter") == 1 }
+            #expect(bench.committed(try GrainID(type: Counter.type, key: "~bulk~counter")) == nil)
+            window.join(tenant, partition: 8, bytes: 1 << 20)
+            window.leave(partition: 7) { _ in false }
+            try await waitForBacklogsToClose(on: bench)
+            #expect(try await bench.total("~bulk~counter") == 1)
+            #expect(window.admits(tenant, partition: 8))
+        }
+    }
+
+    @Test func aPartitionThatStopsLeavesTheCommitWindow() async throws {
+        let bench = try PartitionBench()
+        let window = bench.runtime.context.commitWindow
+        let tenant = Tenant(owning: "~bulk~stopped")
+        window.join(tenant, partition: 7, bytes: 1 << 20)
+        try await bench.serve { bench in
+            try bench.order("shout 100000", key: "~bulk~stopped")
+            try await eventually("the tenant waits") { bench.runtime.withPartition { !$0.backlogs.isEmpty } }
+        }
+        window.leave(partition: 7) { _ in false }
+        window.join(tenant, partition: 8, bytes: 1 << 20)
+        #expect(window.admits(tenant, partition: 8))
+    }
+
     @Test(arguments: [TenantBacklog.InputKind.records, .timers])
     func aTenantsLargeGrainsAreLoadedAFewAtATime(by input: TenantBacklog.InputKind) async throws {
         try await withTemporaryDirectory { directory in

@@ -89,6 +89,12 @@ struct Counter: Grain, Codable, Equatable {
         case "receipt":
             total += number
             try turn.publish(order, to: .receipts, key: turn.key)
+        case "shout":
+            total += 1
+            Counter.probe.note("shout \(turn.key) \(total)")
+            var receipt = order
+            receipt.input = String(repeating: "x", count: number)
+            try turn.publish(receipt, to: .receipts, key: turn.key)
         case "throw":
             Counter.probe.note("throw \(turn.key)")
             total += 7
