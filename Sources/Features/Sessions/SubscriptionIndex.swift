@@ -14,6 +14,9 @@ struct SubscriptionIndex: BuiltInGrain, Codable {
     private static let pageSize = 96 << 10
     /// The size up to which the entries of a full page may grow. Beyond it, a changed entry moves to a later page.
     private static let maximumPageSize = 512 << 10
+    /// The number of entries at which a page is full. One turn must be able to send the largest notification to all of
+    /// them, and escaping can make a notification several times larger than its limits.
+    private static let maximumEntries = 128
 
     /// The union of a session's subscriptions. The session makes the exact check.
     struct Entry: Codable, Sendable {
@@ -59,7 +62,8 @@ struct SubscriptionIndex: BuiltInGrain, Codable {
             let wasHere = page.entries.removeValue(forKey: update.session) != nil
             update.isStored = update.isStored && !wasHere
             let size = page.entries.values.reduce(0) { $0 + $1.size }
-            if let entry = update.entry, !update.isStored, size < (wasHere ? maximumPageSize : pageSize) {
+            let hasRoom = wasHere ? size < maximumPageSize : size < pageSize && page.entries.count < maximumEntries
+            if let entry = update.entry, !update.isStored, hasRoom {
                 page.entries[update.session] = StoredEntry(entry: entry, size: try MessageCoding.encode(update).count)
             } else if update.isStored && page.hasNextPage || !update.isStored && update.entry != nil {
                 // A later page has the old entry, or this page has no room for the new one.

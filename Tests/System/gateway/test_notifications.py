@@ -212,6 +212,16 @@ class TestSession(ChannelCase):
         assert [status == 200 for status, _ in replies] == [True, False, True]
         assert [found["data"]["count"] for found in ada.receive(2)] == [1, 3]
 
+    def test_a_large_notification_reaches_hundreds_of_subscribers(self):
+        leads = [self.user(f"lead-{number}", DECIDE, groups=["lead"]) for number in range(400)]
+        with concurrent.futures.ThreadPoolExecutor(8) as pool:
+            list(pool.map(lambda lead: lead.subscribe("approval.requested"), leads))
+        # Each of these characters takes seven bytes in a message to a session.
+        details = "\x01" * 8_000
+        self.user("ada").start("ask-approval", {"details": details})
+        for lead in leads[::57]:
+            assert [notification["data"]["details"] for notification in lead.receive(1)] == [details]
+
     def test_index_with_several_pages_finds_each_subscriber_once(self):
         # Each entry has about 6 KB, and a page of the index holds 96 KiB.
         groups, padding = [f"{n:0200}" for n in range(20)], [f"{n:0100}" for n in range(19)]
