@@ -14,18 +14,18 @@ final class CommitWindow: Sendable {
         var bytes: Int
     }
 
-    private let capacity: Int
+    /// The bytes of one tenant's batches that are admitted together. A transaction of this size is short, but its fixed
+    /// cost is already small.
+    private static let capacity = 1 << 20
+    /// The size up to which a batch needs no place, in bytes.
+    private static let smallBatchSize = 64 << 10
+
     /// The admitted batches of each tenant, followed by the waiting ones. A partition has at most one for each tenant.
     private let places = Mutex<[Tenant: [Place]]>([:])
 
-    /// Creates a window that admits `capacity` bytes of each tenant at a time.
-    init(capacity: Int) {
-        self.capacity = capacity
-    }
-
-    /// Queues the output of a tenant's finished turns. Call ``leave(partition:unless:)`` when its batch has ended.
+    /// Queues the output of a tenant's finished turns. Call ``leave(partition:keeping:)`` when its batch has ended.
     func join(_ tenant: Tenant, partition: Int32, bytes: Int) {
-        guard bytes > capacity / 16 else { return }
+        guard bytes > CommitWindow.smallBatchSize else { return }
         places.withLock { $0[tenant, default: []].append(Place(partition: partition, bytes: bytes)) }
     }
 
@@ -35,12 +35,12 @@ final class CommitWindow: Sendable {
             guard let queue = places[tenant], let index = queue.firstIndex(where: { $0.partition == partition }) else {
                 return true
             }
-            return index == 0 || queue[...index].reduce(0) { $0 + $1.bytes } <= capacity
+            return index == 0 || queue[...index].reduce(0) { $0 + $1.bytes } <= CommitWindow.capacity
         }
     }
 
     /// Frees the places of a partition, except those of the tenants whose output still waits for its commit.
-    func leave(partition: Int32, unless isPending: (Tenant) -> Bool) {
+    func leave(partition: Int32, keeping isPending: (Tenant) -> Bool) {
         places.withLock { places in
             for (tenant, queue) in places where !isPending(tenant) {
                 let others = queue.filter { $0.partition != partition }

@@ -46,7 +46,7 @@ final class LargeGrainLoader: PartitionComponent {
     func load(_ grain: GrainID) async {
         let tenant = Tenant(owning: grain.key)
         do {
-            try await storage.loadInParts(grain, queue: Tenant(owning: grain.key))
+            try await storage.loadInParts(grain, queuingTenant: tenant)
         } catch {
             if !Task.isCancelled { host.failInputs(with: error) }
             return

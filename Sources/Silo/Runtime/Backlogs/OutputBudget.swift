@@ -13,7 +13,8 @@ final class OutputBudget: Sendable {
         self.limit = limit
     }
 
-    /// The approximate size of the state, list elements, records and replies so far, before compression.
+    /// The size of the state, list elements, records and replies so far, before compression. It can be too high, because
+    /// a state that is encoded several times counts each time.
     var spentBytes: Int { total.load(ordering: .relaxed) }
 
     /// Whether the output is too large to be committed. Once this is `true`, it stays so.

@@ -127,6 +127,12 @@ extension Partition {
         backlogs.update(tenant) { $0.finishTurns(jobs: jobs, at: instant) }
     }
 
+    /// Returns whether turns of a tenant have started in an earlier batch, and will be committed by a later one.
+    func hasUncommittedTurns(of tenant: Tenant) -> Bool {
+        backlogs[tenant]?.startedBatch != nil
+            || pending.first?.finishedJobs?.contains { Tenant(owning: $0.grain.key) == tenant } == true
+    }
+
     // MARK: Forming batches
 
     /// Returns the next batch of a backlog.

@@ -137,6 +137,8 @@ package struct GrainJob: Sendable {
 
     /// Whether the job has changed since it was created, apart from decoding the state.
     private var hasMoved: Bool { !verdicts.isEmpty || attempts > 0 || checksEachTurn != (inputs.count == 1) }
+
+    /// Whether the job runs no more turns. This includes a job that is blocked or has exceeded its output budget.
     package var isFinished: Bool {
         if blocked != nil || outputBudget?.isExceeded == true { return true }
         if case .changed(_, nil) = value { return false }

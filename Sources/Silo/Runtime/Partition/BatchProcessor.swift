@@ -53,9 +53,7 @@ final class BatchProcessor: PartitionComponent {
     ///
     /// - Returns: An error if the partition can no longer be served, or `nil`.
     func run(_ batch: Batch, _ producer: any TransactionSink) async -> KafkaError? {
-        defer {
-            context.commitWindow.leave(partition: host.number) { partition.backlogs[$0]?.startedBatch != nil }
-        }
+        defer { context.commitWindow.leave(partition: host.number) { partition.hasUncommittedTurns(of: $0) } }
         guard batch.isSuspect else { return await runNow(batch, producer) }
         // The process runs one suspect input at a time, so that a crash can be attributed to it.
         return await context.suspectGate.enter {

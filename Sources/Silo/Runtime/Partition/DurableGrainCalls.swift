@@ -181,14 +181,14 @@ final class DurableGrainCalls: PartitionComponent {
 
     /// Loads the grain of a query. A tenant loads only a few at a time, because a grain can be large.
     private func load(for query: GrainCallRequest) async throws(OrchestraError) {
-        let queue = query.queuingTenant ?? .none
+        let tenant = query.queuingTenant ?? .none
         let loaded: Void?
         do {
-            loaded = try await context.queryQueues.runUnlessCancelled(for: queue) { () throws(KafkaError) in
+            loaded = try await context.queryQueues.runUnlessCancelled(for: tenant) { () throws(KafkaError) in
                 // Another query may have loaded the grain while this one was waiting.
                 guard !partition.state.isResident(query.grain) else { return }
                 let skipped = try await storage.load([query.grain], skipsLarge: true)
-                if !skipped.large.isEmpty { try await storage.loadInParts(query.grain, queue: queue) }
+                if !skipped.large.isEmpty { try await storage.loadInParts(query.grain, queuingTenant: tenant) }
             }
         } catch {
             throw OrchestraError(.unavailable, "Could not load \(query.grain).", nextStep: "Try again.", cause: error)

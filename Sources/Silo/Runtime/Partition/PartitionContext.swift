@@ -40,7 +40,7 @@ struct PartitionContext: Sendable {
     /// Limits the large grains that each tenant loads at a time, in all partitions of the silo.
     let largeLoadQueues = TenantQueues(concurrency: 1)
     /// Limits the output that each tenant commits at a time, in all partitions of the silo.
-    var commitWindow = CommitWindow(capacity: 1 << 20)
+    let commitWindow = CommitWindow()
     /// The blob store that in-memory grains reach through their client.
     var blobStore: (any BlobStore)?
     /// The silo's local stores, or `nil` if all state stays in memory.

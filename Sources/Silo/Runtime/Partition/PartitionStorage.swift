@@ -368,7 +368,7 @@ final class PartitionStorage: PartitionComponent {
     struct SkippedGrains: Sendable {
         /// The grains whose tenants had reached their limit, or already have a grain in `large`.
         var overTenantLimit: Set<GrainID> = []
-        /// The grains that must be loaded with ``PartitionStorage/loadInParts(_:queue:)``.
+        /// The grains that must be loaded with ``PartitionStorage/loadInParts(_:queuingTenant:)``.
         var large: [GrainID] = []
     }
 
@@ -417,14 +417,15 @@ final class PartitionStorage: PartitionComponent {
     ///
     /// - Parameters:
     ///   - grain: The grain to load.
-    ///   - queue: The tenant behind whose other large loads on this silo the load waits, or `.none` to start at once.
+    ///   - queuingTenant: The tenant whose other large loads on this silo run first, or `.none` to start at once.
     /// - Throws: ``KafkaError`` if the store fails, the partition's owner has changed, or the task is cancelled.
-    func loadInParts(_ grain: GrainID, queue: Tenant) async throws(KafkaError) {
+    func loadInParts(_ grain: GrainID, queuingTenant: Tenant) async throws(KafkaError) {
         let claim = partition.claim
         // If another load finishes first, the grain stays resident, so parts from different times are never combined.
         changeLoadCount(of: [grain], by: 1)
         defer { changeLoadCount(of: [grain], by: -1) }
-        let loaded: Void? = try await context.largeLoadQueues.runUnlessCancelled(for: queue) { () throws(KafkaError) in
+        let loaded: Void? = try await context.largeLoadQueues.runUnlessCancelled(for: queuingTenant) {
+            () throws(KafkaError) in
             try await readParts(of: grain, under: claim)
         }
         guard loaded != nil else { throw .closed("The load was cancelled.") }

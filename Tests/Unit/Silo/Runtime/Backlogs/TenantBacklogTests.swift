@@ -143,9 +143,9 @@ import Testing
             try await waitForBacklogsToClose(on: bench)
             #expect(try await bench.total("~loud~counter") == 256)
         }
-        // Each turn notes the total that it has reached. If an abandoned batch had run all its turns, the last total
-        // would have been reached in the first batch and again in the last one.
-        #expect(Counter.probe.count(of: "shout ~loud~counter 256") == 1)
+        // Each turn notes its position in its batch.
+        #expect(Counter.probe.count(of: "shout ~loud~counter 1") > 0)
+        #expect(Counter.probe.count(of: "shout ~loud~counter 5") == 0)
     }
 
     @Test func aTenantsLargeOutputWaitsForItsOtherCommitsWhileOthersContinue() async throws {

@@ -91,7 +91,7 @@ struct Counter: Grain, Codable, Equatable {
             try turn.publish(order, to: .receipts, key: turn.key)
         case "shout":
             total += 1
-            Counter.probe.note("shout \(turn.key) \(total)")
+            Counter.probe.note("shout \(turn.key) \(turn.inputIndex)")
             var receipt = order
             receipt.input = String(repeating: "x", count: number)
             try turn.publish(receipt, to: .receipts, key: turn.key)
