@@ -35,7 +35,8 @@ package final class StateStore {
     private static let attributeCondition = "name = CAST(? AS TEXT) AND value = CAST(? AS TEXT)"
 
     private var queue: DatabaseQueue
-    private let directory: String
+    /// The number of rows that the connection had changed when the current vacuum began.
+    private var changeCountAtVacuum: Int?
     private let identity: String
     /// The position of the latest write, or `nil` if the store is new.
     package private(set) var checkpoint: Checkpoint?
@@ -72,7 +73,6 @@ package final class StateStore {
         } catch {
             throw StoreError(classifying: error)
         }
-        self.directory = directory
         self.identity = identity
         switch try access({ try Int.fetchOne($0, sql: "PRAGMA user_version") ?? 0 }) {
         case 0: try transaction { try $0.execute(sql: StateStore.schema) }
@@ -80,7 +80,7 @@ package final class StateStore {
         default: throw StoreError(.corrupt, "The store was written by another version.")
         }
         // A crash may have interrupted a vacuum.
-        deleteCopy()
+        StoreCopy.delete(of: queue.path)
         checkpoint = try access { database in
             try database.rows("SELECT identity, next, complete_at, required_sequence FROM checkpoint") { row in
                 guard try row.text(0) == identity else {
@@ -168,34 +168,33 @@ package final class StateStore {
         try access { try $0.execute(sql: "PRAGMA wal_checkpoint(TRUNCATE)") }
     }
 
-    /// Replaces the store's file with a copy of its live rows, if the last vacuum is at least `interval` ago.
+    /// Prepares a vacuum if the last one was at least `interval` ago.
     ///
-    /// The copy needs as much free space as those rows. A plain `VACUUM` would need twice as much, and half of it in
-    /// memory or in the system's temporary directory.
-    ///
-    /// - Returns: Whether the file was replaced.
-    package func vacuumIfDue(every interval: Duration, at now: Timestamp) throws(StoreError) -> Bool {
-        guard try access({ try $0.isVacuumDue(every: interval, at: now) }) else { return false }
-        defer { deleteCopy() }
-        try access { try $0.execute(sql: "VACUUM INTO ?", arguments: [copyPath]) }
-        // The old write-ahead log must never be applied to the copy.
+    /// The store can be read while the returned copy is written, but it must not be changed.
+    package func beginVacuum(every interval: Duration, at now: Timestamp) throws(StoreError) -> StoreCopy? {
+        guard try access({ try $0.checkVacuumSchedule(every: interval, at: now) }) else { return nil }
+        // The copy reads only the main file. The log must also be empty when that file is replaced.
         try truncateLog()
+        changeCountAtVacuum = try access(\.totalChangesCount)
+        return try StoreCopy(of: queue.path)
+    }
+
+    /// Replaces the store's file with a copy that has been written completely.
+    ///
+    /// - Throws: ``StoreError`` with `unavailable` if the store has changed since the vacuum began.
+    package func finishVacuum(with copy: StoreCopy, at now: Timestamp) throws(StoreError) {
+        guard try access(\.totalChangesCount) == changeCountAtVacuum.take() else {
+            throw StoreError(.unavailable, "The store has changed during its vacuum.")
+        }
         do {
             try queue.close()
-            let wasReplaced = rename(copyPath, queue.path) == 0
+            let wasReplaced = rename(copy.path, queue.path) == 0
             queue = try DatabaseQueue(path: queue.path, configuration: queue.configuration)
             guard wasReplaced else { throw StoreError(.unavailable, "Cannot replace \(queue.path).") }
         } catch {
             throw StoreError(classifying: error)
         }
         try access { try $0.recordVacuum(at: now) }
-        return true
-    }
-
-    private var copyPath: String { directory + "/copy.sqlite" }
-
-    private func deleteCopy() {
-        for path in [copyPath, copyPath + "-journal"] { unlink(path) }
     }
 
     // MARK: Reading

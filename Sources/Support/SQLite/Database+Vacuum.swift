@@ -6,8 +6,8 @@ package import OrchestraCore
 // last vacuum is stored in the database, so that restarts neither postpone nor repeat it.
 
 extension Database {
-    /// Returns whether the last vacuum is at least `interval` ago. The first call starts the first interval.
-    package func isVacuumDue(every interval: Duration, at now: Timestamp) throws -> Bool {
+    /// Returns whether the last vacuum was at least `interval` ago. The first call records its time as the start.
+    package func checkVacuumSchedule(every interval: Duration, at now: Timestamp) throws -> Bool {
         guard try tableExists("last_vacuum"), let stored = try Int64.fetchOne(self, sql: "SELECT at FROM last_vacuum")
         else {
             try recordVacuum(at: now)

@@ -52,6 +52,8 @@ final class BrokerCore {
     var wasBusy = false
     /// The time at which the write-ahead log was last emptied, in milliseconds since the epoch.
     var logTruncatedAt: Int64 = 0
+    /// The time of the last check whether a vacuum is due, in milliseconds since the epoch.
+    var vacuumCheckedAt: Int64 = 0
     private let clock = BrokerClock()
 
     /// Creates the broker from its stored state.

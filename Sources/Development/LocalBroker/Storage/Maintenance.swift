@@ -10,8 +10,10 @@ struct MaintenancePlan: Sendable {
     var compactions: [CompactionRound] = []
     /// Whether a burst of writes has just ended.
     var didBurstEnd = false
-    /// The interval between two vacuums, if this round removes the copies of deleted records from the database's files.
+    /// The interval between two vacuums, or `nil` if this round does not check whether one is due.
     var vacuumInterval: Duration?
+    /// Whether to empty the write-ahead log, which still has copies of deleted records.
+    var truncatesLog = false
 }
 
 // Maintenance removes old data. The event loop periodically selects the logs that need checking. This type then scans
@@ -55,23 +57,23 @@ struct Maintenance: Sendable {
             try await wait(for: durable)
             try await CompactionRound.delete(rows: Array(outcome.retiredMarkers.values), in: pool)
         }
-        if let interval = plan.vacuumInterval { try await purge(vacuumInterval: interval) }
+        if let interval = plan.vacuumInterval { try await vacuumIfDue(every: interval) }
+        if plan.truncatesLog {
+            _ = try await pool.writeWithoutTransaction { try $0.checkpoint(.truncate) }
+            eventLoop.execute { [core] in core.value.logTruncatedAt = Timestamp.now.millisecondsSinceEpoch }
+        }
         // A burst of writes leaves SQLite's page caches full, so release that memory.
         if plan.didBurstEnd { pool.releaseMemory() }
     }
 
-    /// Vacuums the database if that is due, and empties the write-ahead log. Both have copies of deleted records.
-    private func purge(vacuumInterval: Duration) async throws {
+    private func vacuumIfDue(every interval: Duration) async throws {
         do {
-            try await pool.writeWithoutTransaction { try $0.vacuumIfDue(every: vacuumInterval, at: .now) }
+            try await pool.writeWithoutTransaction { try $0.vacuumIfDue(every: interval, at: .now) }
         } catch let error as DatabaseError {
-            // Writes wait for each attempt, so the next round must not repeat it.
             logger.warning(
                 "Cannot vacuum the database, so fragments of deleted records remain in it",
                 metadata: ["error": "\(error)", "next": "Check the free space in the data directory and in TMPDIR."])
         }
-        _ = try await pool.writeWithoutTransaction { try $0.checkpoint(.truncate) }
-        eventLoop.execute { [core] in core.value.logTruncatedAt = Timestamp.now.millisecondsSinceEpoch }
     }
 
     private func apply(_ retention: Retention) async throws {
@@ -116,9 +118,9 @@ struct Maintenance: Sendable {
 }
 
 extension Database {
-    /// Rewrites the broker's database if the last vacuum is at least `interval` ago.
+    /// Rewrites the broker's database if the last vacuum was at least `interval` ago.
     func vacuumIfDue(every interval: Duration, at now: Timestamp) throws {
-        guard try isVacuumDue(every: interval, at: now) else { return }
+        guard try checkVacuumSchedule(every: interval, at: now) else { return }
         // The temporary copy of the database may not fit into memory.
         try execute(sql: "PRAGMA temp_store = FILE")
         let result = Result { try execute(sql: "VACUUM") }
@@ -154,8 +156,13 @@ extension BrokerCore {
             }
         }
         let lag = catalog.byName.values.map(\.configuration.maximumCompactionLagMilliseconds).min() ?? .max
-        // Silos set the lag to a sixth of the purge time, so the vacuums are a quarter of that time apart.
-        if recordTime - logTruncatedAt >= lag / 2 { plan.vacuumInterval = max(.milliseconds(lag) * 3 / 2, .minutes(1)) }
+        plan.truncatesLog = recordTime - logTruncatedAt >= lag / 2
+        // Writes wait for each attempt, so a failed vacuum is not repeated in the next round.
+        if plan.truncatesLog, recordTime - vacuumCheckedAt >= lag / 2 {
+            vacuumCheckedAt = recordTime
+            // Silos set the lag to a sixth of the purge time, so this is a quarter of that time.
+            plan.vacuumInterval = max(.milliseconds(lag) * 3 / 2, .minutes(1))
+        }
         return plan
     }
 

@@ -30,7 +30,7 @@ final class PartitionStorage: PartitionComponent {
     let host: PartitionHost
     private let directory: String?
     private let store: StoreQueue
-    /// Admits one write at a time, and keeps the store from being closed during a write.
+    /// Admits one write or vacuum at a time, and keeps the store from being closed during it.
     private let gate: AsyncSemaphore
     private let wake = AsyncNotification()
 
@@ -46,6 +46,8 @@ final class PartitionStorage: PartitionComponent {
     private var hasFailedToWrite = false
     /// The time at which deleted data was last removed from the store's write-ahead log.
     private var logTruncatedAt: ContinuousClock.Instant?
+    /// The copy that a vacuum is writing. A handoff or a takeover interrupts it, because it would have to wait.
+    private var vacuum: StoreCopy?
     /// The reason why the store must be discarded.
     private var damage: String?
 
@@ -141,6 +143,7 @@ final class PartitionStorage: PartitionComponent {
     /// Writes the waiting changes and closes the store. A damaged store is deleted.
     func close() async {
         guard let directory else { return }
+        vacuum.take()?.interrupt()
         // Changes that cannot be written are still in the changelog, from which the next restore reads them.
         try? await flush()
         await gate.enter {
@@ -197,6 +200,7 @@ final class PartitionStorage: PartitionComponent {
             offset: reading.next, completeAt: context.clocks.wall() - (context.clocks.monotonic() - reading.completeAt),
             requiredSequence: partition.state.sequence >= old.requiredSequence ? 0 : old.requiredSequence)
         add(page.changes)
+        if partition.isAssigned { vacuum.take()?.interrupt() }
         if unwrittenBytes >= 4 * PartitionStorage.flushSize { try await flush() }
     }
 
@@ -300,7 +304,7 @@ final class PartitionStorage: PartitionComponent {
         try await use { store throws(StoreError) in try store.truncateLog() }
     }
 
-    /// Vacuums the store whenever that is due, until the task is cancelled. Loads and writes wait for a vacuum.
+    /// Vacuums the store whenever that is due, until the task is cancelled.
     func runVacuums() async {
         guard let interval = context.stores?.vacuumInterval else { return }
         let checkInterval = min(interval / 8, .minutes(1))
@@ -314,20 +318,32 @@ final class PartitionStorage: PartitionComponent {
                 logger.warning(
                     "Cannot vacuum the local store, so fragments of deleted data remain in it",
                     metadata: ["error": "\(error)"])
-                // Each attempt delays the partition, and may fill the disk for a moment.
+                // Each attempt may fill the disk for a moment.
                 delay = min(interval / 8, .hours(6))
             }
         }
     }
 
-    private func vacuumIfDue(every interval: Duration) async throws(KafkaError) {
-        guard checkpoint != nil, !Task.isCancelled else { return }
-        let start = now
-        let hasVacuumed = try await use { store throws(StoreError) in
-            try store.vacuumIfDue(every: interval, at: start.wall)
+    /// Vacuums the store. Reads continue in the meantime, and changes wait in memory.
+    private func vacuumIfDue(every interval: Duration) async throws {
+        try await gate.enter {
+            guard checkpoint != nil, !Task.isCancelled else { return }
+            let start = now
+            vacuum = try await use { store throws(StoreError) in
+                try store.beginVacuum(every: interval, at: start.wall)
+            }
+            guard let copy = vacuum else { return }
+            defer { vacuum = nil }
+            do {
+                try await copy.write()
+            } catch {
+                // An interrupted vacuum is no failure, and is still due at the next check.
+                if vacuum == nil || Task.isCancelled { return }
+                throw error
+            }
+            try await use { store throws(StoreError) in try store.finishVacuum(with: copy, at: start.wall) }
+            logger.info("Vacuumed the local store", metadata: ["duration": "\(now.instant - start.instant)"])
         }
-        guard hasVacuumed else { return }
-        logger.info("Vacuumed the local store", metadata: ["duration": "\(context.clocks.monotonic() - start.instant)"])
     }
 
     private func fetchCandidate() async {
@@ -353,6 +369,7 @@ final class PartitionStorage: PartitionComponent {
         guard partition.state.sequence >= checkpoint.requiredSequence else {
             throw discard(because: "It has commits that the changelog has lost.")
         }
+        vacuum.take()?.interrupt()
         try await flush()
         let capacity = 2 * partition.state.grainCount
         let filter = try await use { store throws(StoreError) in

@@ -193,20 +193,29 @@ import Testing
         }
     }
 
+    /// Vacuums a store if a minute has passed since the last time, and returns whether it did.
+    private func vacuum(_ store: StateStore, at milliseconds: Int64) async throws -> Bool {
+        guard let copy = try store.beginVacuum(every: .seconds(60), at: time(milliseconds)) else { return false }
+        try await copy.write()
+        try store.finishVacuum(with: copy, at: time(milliseconds))
+        return true
+    }
+
     /// Rows move between pages while their neighbors are deleted, and leave copies behind.
-    @Test func aVacuumRemovesTheFragmentsOfDeletedRows() throws {
+    @Test func aVacuumRemovesTheFragmentsOfDeletedRows() async throws {
         var random = SeededGenerator(seed: 1)
         let store = try open()
-        #expect(try !store.vacuumIfDue(every: .seconds(60), at: time(0)))
+        #expect(try await !vacuum(store, at: 0))
         let secrets = (0..<3_000).filter { $0 % 8 != 0 }
         for number in 0..<3_000 {
             let word = number % 8 == 0 ? "public " : "secret "
-            try write(["\(number)": put(String(repeating: word, count: .random(in: 3...100, using: &random)))], to: store)
+            try write(
+                ["\(number)": put(String(repeating: word, count: .random(in: 3...100, using: &random)))], to: store)
         }
         var deletion = GrainWrite()
         deletion.record = .delete
         for number in secrets.shuffled(using: &random) { try write(["\(number)": deletion], to: store, offset: 7) }
-        #expect(try store.vacuumIfDue(every: .seconds(60), at: time(60_000)))
+        #expect(try await vacuum(store, at: 60_000))
         try store.truncateLog()
         #expect(try files(containing: "secret").isEmpty)
         #expect(try files(containing: "public") == ["state.sqlite"])
@@ -215,18 +224,32 @@ import Testing
         #expect(#expect(throws: StoreError.self) { try open() }?.kind == .unavailable)
     }
 
-    @Test func aRestartNeitherPostponesNorRepeatsAVacuum() throws {
+    @Test func aRestartNeitherPostponesNorRepeatsAVacuum() async throws {
         try write(["a": put("state")], to: open(), offset: 7)
-        let results = try [0, 59_000, 60_000, 61_000, 120_000, 0].map { milliseconds in
-            try open().vacuumIfDue(every: .seconds(60), at: time(milliseconds))
+        var results: [Bool] = []
+        for milliseconds: Int64 in [0, 59_000, 60_000, 61_000, 120_000, 0] {
+            results.append(try await vacuum(open(), at: milliseconds))
         }
         #expect(results == [false, false, true, false, true, true])
         #expect(try open().checkpoint?.offset == 7)
     }
 
+    @Test func aVacuumAllowsReadsAndLosesNoWrite() async throws {
+        let store = try open()
+        try write(["a": put("old")], to: store)
+        #expect(try await !vacuum(store, at: 0))
+        let copy = try #require(try store.beginVacuum(every: .seconds(60), at: time(60_000)))
+        try await copy.write()
+        #expect(try store.read(id("a")).record == Bytes("old".utf8))
+        try write(["a": put("new")], to: store)
+        #expect(
+            #expect(throws: StoreError.self) { try store.finishVacuum(with: copy, at: time(0)) }?.kind == .unavailable)
+        #expect(try store.read(id("a")).record == Bytes("new".utf8))
+    }
+
     @Test func theCopyOfAnInterruptedVacuumIsDeleted() throws {
         try write(["a": put("state")], to: open())
-        try Data("secret".utf8).write(to: URL(filePath: directory + "/copy.sqlite"))
+        try Data("secret".utf8).write(to: URL(filePath: directory + "/state.sqlite.copy"))
         #expect(try open().totals().grains == 1)
         #expect(try files(containing: "secret").isEmpty)
     }
