@@ -1,5 +1,7 @@
 """Tests that a tenant cannot make the history of one workflow grow without a limit."""
 
+import datetime
+
 import pytest
 from channels import READ, ChannelCase
 from running import eventually
@@ -35,3 +37,20 @@ class TestLongHistories(ChannelCase):
         invalid = {"text": 1, "padding": "a" * 500_000}
         problem = self.repeat_until_refused(mallory, f"/v1/workflows/{id}/signals/message", invalid)
         assert "quota.tenant.grain.bytes" in str(problem)
+
+
+@pytest.mark.cluster(shared=False, settings={"quota.tenant.grain.bytes": 10_000})
+class TestSuspendedHistory(ChannelCase):
+    def test_a_start_that_waited_for_its_quota_discards_the_signals_of_revoked_keys(self):
+        ada, leaver = self.user("ada"), self.key_user("leaver", f"{READ},workflows:manage")
+        soon = (datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=5)).isoformat()
+        id = ada.start("Tagged", {"attributes": {}, "waits": True}, startAt=soon)
+        leaver.call("POST", f"/v1/workflows/{id}/signals/go", "a" * 30_000)
+        eventually("it is suspended", lambda: ada.get(f"/v1/workflows/{id}")["status"] == "suspended")
+        leaver.revoke()
+        self.cluster.settings["quota.tenant.grain.bytes"] = 1_000_000
+        self.cluster.restart()
+        self.await_gateways()
+        assert ada.call("POST", f"/v1/workflows/{id}/resume")["status"] == "running"
+        ada.call("POST", f"/v1/workflows/{id}/signals/go", "again")
+        assert ada.finish(id)["result"]["output"] == "again 0"

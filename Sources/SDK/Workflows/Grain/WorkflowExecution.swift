@@ -400,7 +400,7 @@ struct WorkflowExecution: Sendable {
             return try await advance(&workflow, with: [.completion(completion)], turn: &turn, isCheck: true)
         }
         guard supervisor.suspension != nil else { return nil }
-        if hasNotBegun, supervisor.suspension?.code == OrchestraError.Code.unauthorized.rawValue {
+        if hasNotBegun {
             // A message runs under the identity of its sender, which may have been revoked because of its rights.
             let revoked = try await turn.revokedKeys(of: inbox.senders(turn))
             try inbox.removeSignals(sentWith: revoked, turn)
