@@ -13,20 +13,18 @@ private func hash(_ bytes: UnsafeBufferPointer<UInt8>) -> Int32 {
     let multiplier: UInt32 = 0x5bd1_e995
     let shift: UInt32 = 24
     var hash: UInt32 = 0x9747_b28c ^ UInt32(truncatingIfNeeded: bytes.count)
-    var word: UInt32 = 0
-    var filled: UInt32 = 0
-    for byte in bytes {
-        word |= UInt32(byte) << (8 * filled)
-        filled += 1
-        guard filled == 4 else { continue }
+    var offset = 0
+    // Local stores hash whole values with this function, so it must be fast in a development build too.
+    while let start = bytes.baseAddress, offset + 4 <= bytes.count {
+        var word = UInt32(littleEndian: UnsafeRawPointer(start + offset).loadUnaligned(as: UInt32.self))
         word &*= multiplier
         word ^= word >> shift
         word &*= multiplier
         hash = (hash &* multiplier) ^ word
-        word = 0
-        filled = 0
+        offset += 4
     }
-    if filled > 0 {
+    if offset < bytes.count {
+        let word = bytes[offset...].reversed().reduce(UInt32(0)) { $0 << 8 | UInt32($1) }
         hash = (hash ^ word) &* multiplier
     }
     hash = (hash ^ (hash >> 13)) &* multiplier
