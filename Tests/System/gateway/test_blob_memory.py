@@ -3,6 +3,8 @@
 import http.client
 import json
 import os
+import pathlib
+import re
 import socket
 import threading
 import time
@@ -72,6 +74,20 @@ class TestBlobMemory(ChannelCase):
         for id in ids:
             ada.call("POST", f"/v1/workflows/{id}/signals/go", "on")
         assert {ada.finish(id)["result"]["output"] for id in ids} == {"on 5000000"}
+
+    def test_a_large_response_is_encoded_while_it_is_sent(self):
+        mallory = self.user("mallory", f"{READ},workflows:manage")
+        id = mallory.start("Inflate", {"text": "a" * 1_000, "times": 40_000})
+        eventually("it has completed", lambda: mallory.get("/v1/workflows?status=completed")["workflows"], 120)
+        status = pathlib.Path(f"/proc/{self.cluster.pids()['gateway-1']}/status")
+
+        def peak_memory():
+            return int(re.search(r"VmHWM:\s*(\d+) kB", status.read_text())[1]) << 10
+
+        before = peak_memory()
+        # The fixture has the value four times.
+        assert mallory.get(f"/v1/workflows/{id}/fixture")["output"] == "a" * 40_000_000
+        assert peak_memory() - before < 330 << 20
 
     def test_tasks_with_large_attachments_take_turns(self):
         ada = self.user("ada")

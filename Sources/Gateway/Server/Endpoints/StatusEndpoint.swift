@@ -27,7 +27,7 @@ struct StatusEndpoint: Sendable {
         resolvedResult.set("output", output.stringValue == nil ? .number(text) : .string(text))
         var resolved = workflow
         resolved.set("result", resolvedResult)
-        return Reply(encoded: .json(.ok, text: resolved.jsonBytes))
+        return Reply(encoded: .json(.ok, resolved))
     }
 
     func cancel(_ request: Request, _ context: Routes.Context) async throws -> Reply<API.Workflow> {

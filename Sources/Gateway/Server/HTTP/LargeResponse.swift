@@ -8,6 +8,9 @@ extension Response {
     /// The size up to which a body does not count, in bytes. The connection's write buffer can hold as much.
     private static let negligibleSize = 64 << 10
 
+    /// The size above which a JSON body is encoded while it is sent, in bytes.
+    static let largeBodySize = 1 << 20
+
     /// Counts a large body in an account, and keeps that account open until the client has read the body.
     ///
     /// - Parameters:
@@ -37,8 +40,9 @@ extension Response {
             defer { withExtendedLifetime(account) {} }
             // Only this task uses the writer, although it moves to other threads.
             nonisolated(unsafe) let chunkedWriter = ChunkedWriter(base: writer, channel: channel)
-            // A body with a length is already complete, and must not wait behind the tenant's other requests.
-            let producer = body.contentLength == nil ? tenant : .none
+            // A smaller body with a length is already complete, and must not wait behind the tenant's other requests.
+            let isComplete = body.contentLength.map { $0 <= Response.largeBodySize } ?? false
+            let producer = isComplete ? .none : tenant
             try await producer.withOwnThreads { try await body.write(chunkedWriter) }
         }
     }

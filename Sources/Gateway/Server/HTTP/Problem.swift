@@ -124,7 +124,18 @@ extension Response {
     static func json(
         _ status: HTTPResponse.Status, _ body: JSONValue, contentType: String = "application/json"
     ) -> Response {
-        json(status, text: body.jsonBytes, contentType: contentType)
+        guard body.contentSize > largeBodySize else {
+            return json(status, text: body.jsonBytes, contentType: contentType)
+        }
+        // The text is encoded twice, once to measure it and once to send it, so that it is never in memory at once.
+        let length = JSONChunks(body).reduce(1) { $0 + $1.count }
+        var response = encoded(status, ByteBuffer(), contentType: contentType)
+        response.body = ResponseBody(contentLength: length) { writer in
+            for chunk in JSONChunks(body) { try await writer.write(ByteBuffer(bytes: chunk)) }
+            try await writer.write(ByteBuffer(staticString: "\n"))
+            try await writer.finish(nil)
+        }
+        return response
     }
 
     /// Returns a response with the standard headers for a body that is already encoded as UTF-8 JSON.

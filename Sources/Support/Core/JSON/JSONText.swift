@@ -76,22 +76,24 @@ extension JSONValue {
 }
 
 extension [UInt8] {
-    /// Appends a JSON string, escaping quotes, backslashes and control characters. Runs of other bytes are copied in
-    /// bulk.
     fileprivate mutating func appendJSONString(_ string: String) {
         var string = string
         append(UInt8(ascii: "\""))
-        string.withUTF8 { bytes in
-            var start = 0
-            while true {
-                let end = firstSpecialByte(in: bytes, from: start)
-                append(contentsOf: UnsafeBufferPointer(rebasing: bytes[start..<end]))
-                guard end < bytes.count else { break }
-                appendEscape(of: bytes[end])
-                start = end + 1
-            }
-        }
+        string.withUTF8 { appendEscaped($0) }
         append(UInt8(ascii: "\""))
+    }
+
+    /// Appends the contents of a JSON string, escaping quotes, backslashes and control characters. Runs of other bytes
+    /// are copied in bulk.
+    mutating func appendEscaped(_ bytes: UnsafeBufferPointer<UInt8>) {
+        var start = 0
+        while true {
+            let end = firstSpecialByte(in: bytes, from: start)
+            append(contentsOf: UnsafeBufferPointer(rebasing: bytes[start..<end]))
+            guard end < bytes.count else { break }
+            appendEscape(of: bytes[end])
+            start = end + 1
+        }
     }
 
     private mutating func appendEscape(of byte: UInt8) {

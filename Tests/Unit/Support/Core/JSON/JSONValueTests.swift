@@ -4,6 +4,17 @@ import Testing
 @Suite struct JSONValueTests {
     private func text(_ value: JSONValue) -> String { String(decoding: value.jsonBytes, as: UTF8.self) }
 
+    @Test func chunksAreSmallAndMakeUpTheWholeText() {
+        let long = String(repeating: "é\u{1}\"🎻a", count: 40_000)
+        let value = JSONValue.object([
+            (long, .array([.null, .bool(true), .array([]), .object([]), .string("")])),
+            ("digits", .number(String(repeating: "1", count: 200_000))), ("text", .string(long)),
+        ])
+        let chunks = Array(JSONChunks(value))
+        #expect(Array(chunks.joined()) == value.jsonBytes)
+        #expect(chunks.allSatisfy { $0.count < 7 * (64 << 10) })
+    }
+
     @Test func stringsAreEscaped() {
         #expect(text(.string("a\"\\\n\r\t\u{0}\u{1F}é🎻/")) == #""a\"\\\n\r\t\u0000\u001fé🎻/""#)
         #expect(text(.string("")) == #""""#)
