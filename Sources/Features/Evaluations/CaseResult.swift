@@ -90,6 +90,7 @@ public struct CaseResult: Codable, Sendable, Hashable {
             text.utf8.count <= size ? text : text.truncated(toBytes: size) + "…"
         }
         var result = self
+        result.id = short(id, 1_000)
         result.input = short(input, 2_000)
         result.judgment = judgment.map { short($0, 1_000) }
         for side in [\CaseResult.recorded, \.candidate] {
@@ -97,7 +98,7 @@ public struct CaseResult: Codable, Sendable, Hashable {
             result[keyPath: side].toolCalls = self[keyPath: side].toolCalls.map { call in
                 let arguments = call.arguments.jsonText
                 return EvaluationCase.Call(
-                    call.name,
+                    short(call.name, 300),
                     arguments: arguments.utf8.count <= 1_000 ? call.arguments : .string(short(arguments, 1_000)),
                     result: call.result.map { short($0, 300) }, outcome: call.outcome ?? .succeeded)
             }

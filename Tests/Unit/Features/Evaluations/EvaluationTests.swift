@@ -10,6 +10,20 @@ import Testing
         return try await client.evaluate(evaluation).result()
     }
 
+    @Test func theReportShortensIDsAndToolNames() async throws {
+        let client = try await Shop.cluster().client
+        let long = String(repeating: "a", count: 20_000)
+        let report = try await evaluate([], client: client) { evaluation in
+            evaluation.conversations = nil
+            evaluation.cases = [
+                EvaluationCase(id: long, agent: "desk", input: "hello", toolCalls: [.init(long, arguments: .null)])
+            ]
+        }
+        let result = try #require(report.cases.first)
+        #expect(result.id.count < 1_100)
+        #expect(try #require(result.recorded.toolCalls.first).name.count < 400)
+    }
+
     @Test func unchangedAgentRepeatsEveryTurn() async throws {
         let client = try await Shop.cluster().client
         let chat = try await client.conversation("chat", with: "desk")
