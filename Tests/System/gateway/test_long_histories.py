@@ -41,13 +41,26 @@ class TestLongHistories(ChannelCase):
 
 @pytest.mark.cluster(shared=False, settings={"quota.tenant.grain.bytes": 10_000})
 class TestSuspendedHistory(ChannelCase):
-    def test_a_start_that_waited_for_its_quota_discards_the_signals_of_revoked_keys(self):
-        ada, leaver = self.user("ada"), self.key_user("leaver", f"{READ},workflows:manage")
+    def start_with_revoked_signal(self, ada):
+        """Returns the id of a delayed start that waits for its quota, and has the signal of a revoked key."""
+        leaver = self.key_user("leaver", f"{READ},workflows:manage")
         soon = (datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=5)).isoformat()
         id = ada.start("Tagged", {"attributes": {}, "waits": True}, startAt=soon)
         leaver.call("POST", f"/v1/workflows/{id}/signals/go", "a" * 30_000)
         eventually("it is suspended", lambda: ada.get(f"/v1/workflows/{id}")["status"] == "suspended")
         leaver.revoke()
+        return id
+
+    def test_cancelling_a_start_that_waits_for_its_quota_does_not_begin_it(self):
+        ada = self.user("ada")
+        id = self.start_with_revoked_signal(ada)
+        ada.call("POST", f"/v1/workflows/{id}/cancel", {})
+        workflow = ada.finish(id)
+        assert (workflow["status"], workflow["steps"]) == ("cancelled", [])
+
+    def test_a_start_that_waited_for_its_quota_discards_the_signals_of_revoked_keys(self):
+        ada = self.user("ada")
+        id = self.start_with_revoked_signal(ada)
         self.cluster.settings["quota.tenant.grain.bytes"] = 1_000_000
         self.cluster.restart()
         self.await_gateways()

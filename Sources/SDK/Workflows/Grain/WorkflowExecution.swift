@@ -415,9 +415,8 @@ struct WorkflowExecution: Sendable {
         workflow.recordCancellation(reason: reason)
         cancelledAt = turn.now
         try steps.abandon(reason: reason, in: workflow, turn: &turn)
-        // A function that waits for its start time or for a resumption must not begin, because its key is unchecked.
-        let isWaitingToBegin = hasNotBegun && (supervisor.suspension == nil || supervisor.checkAt == nil)
-        guard turn.now >= workflow.startedAt, !isWaitingToBegin else { return .cancelled }
+        // A function that has not begun has nothing to compensate, and its keys may have been revoked in the meantime.
+        guard turn.now >= workflow.startedAt, !hasNotBegun else { return .cancelled }
         // A suspended function can still compensate if it is able to resume within the grace period.
         let event = HistoryEvent.cancellation(at: turn.now.millisecondsSinceEpoch)
         return try await advance(&workflow, with: [event], turn: &turn, isCheck: supervisor.checkAt != nil)
