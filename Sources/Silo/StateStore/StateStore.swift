@@ -172,7 +172,7 @@ package final class StateStore {
     ///
     /// The store can be read while the returned copy is written, but it must not be changed.
     package func beginVacuum(every interval: Duration, at now: Timestamp) throws(StoreError) -> StoreCopy? {
-        guard try access({ try $0.checkVacuumSchedule(every: interval, at: now) }) else { return nil }
+        guard try access({ try $0.needsVacuum(every: interval, at: now) }) else { return nil }
         // The copy reads only the main file. The log must also be empty when that file is replaced.
         try truncateLog()
         changeCountAtVacuum = try access(\.totalChangesCount)

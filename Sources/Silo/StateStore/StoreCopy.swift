@@ -4,7 +4,7 @@ import GRDB
 /// The copy of a store's live rows that replaces the store's file in a vacuum.
 ///
 /// A plain `VACUUM` would block reads, and would need a second copy in memory or in the system's temporary directory.
-/// This copy has its own connection and thread. Its file is deleted with this object, unless it has replaced the store.
+/// This copy has its own connection and thread. Call ``close()`` when the vacuum has ended.
 package final class StoreCopy: Sendable {
     private let source: DatabaseQueue
     private let storePath: String
@@ -15,7 +15,8 @@ package final class StoreCopy: Sendable {
         configuration.label = "state vacuum"
         configuration.readonly = true
         do {
-            // The store's own connection has an exclusive lock, which only an immutable connection ignores.
+            // The store's own connection has an exclusive lock, which only an immutable connection ignores. This needs
+            // a build of SQLite that accepts URIs by default, such as Debian's.
             let uri = URL(filePath: storePath).absoluteString + "?immutable=1"
             source = try DatabaseQueue(path: uri, configuration: configuration)
         } catch {
@@ -24,18 +25,18 @@ package final class StoreCopy: Sendable {
         self.storePath = storePath
     }
 
-    deinit { StoreCopy.delete(of: storePath) }
-
     var path: String { StoreCopy.path(forCopyOf: storePath) }
 
     /// Writes the copy. SQLite 3.40 and later also flush it to the disk.
     ///
-    /// - Throws: ``StoreError`` with `unavailable`, because no failure of the copy harms the store.
+    /// - Throws: ``StoreError`` with `corrupt` if the store is damaged, and otherwise with `unavailable`.
     package func write() async throws(StoreError) {
         do {
             try await source.writeWithoutTransaction { [path] in
                 try $0.execute(sql: "VACUUM INTO ?", arguments: [path])
             }
+        } catch let error as DatabaseError where error.resultCode == .SQLITE_CORRUPT {
+            throw StoreError(classifying: error)
         } catch {
             throw StoreError(.unavailable, "Cannot copy the store: \(error)")
         }
@@ -43,6 +44,13 @@ package final class StoreCopy: Sendable {
 
     /// Makes a ``write()`` that is in progress fail.
     package func interrupt() { source.interrupt() }
+
+    /// Frees the disk space of the replaced store, or of a copy that has not replaced it. This can take a while.
+    package func close() {
+        // The connection only reads, and is closed again when it is released.
+        try? source.close()
+        StoreCopy.delete(of: storePath)
+    }
 
     /// Deletes the files of an unfinished copy of the store at a path.
     static func delete(of storePath: String) {

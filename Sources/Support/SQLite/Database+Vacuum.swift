@@ -7,7 +7,7 @@ package import OrchestraCore
 
 extension Database {
     /// Returns whether the last vacuum was at least `interval` ago. The first call records its time as the start.
-    package func checkVacuumSchedule(every interval: Duration, at now: Timestamp) throws -> Bool {
+    package func needsVacuum(every interval: Duration, at now: Timestamp) throws -> Bool {
         guard try tableExists("last_vacuum"), let stored = try Int64.fetchOne(self, sql: "SELECT at FROM last_vacuum")
         else {
             try recordVacuum(at: now)

@@ -74,6 +74,7 @@ struct Maintenance: Sendable {
                 "Cannot vacuum the database, so fragments of deleted records remain in it",
                 metadata: ["error": "\(error)", "next": "Check the free space in the data directory and in TMPDIR."])
         }
+        eventLoop.execute { [core] in core.value.vacuumCheckedAt = Timestamp.now.millisecondsSinceEpoch }
     }
 
     private func apply(_ retention: Retention) async throws {
@@ -120,7 +121,7 @@ struct Maintenance: Sendable {
 extension Database {
     /// Rewrites the broker's database if the last vacuum was at least `interval` ago.
     func vacuumIfDue(every interval: Duration, at now: Timestamp) throws {
-        guard try checkVacuumSchedule(every: interval, at: now) else { return }
+        guard try needsVacuum(every: interval, at: now) else { return }
         // The temporary copy of the database may not fit into memory.
         try execute(sql: "PRAGMA temp_store = FILE")
         let result = Result { try execute(sql: "VACUUM") }
@@ -159,7 +160,6 @@ extension BrokerCore {
         plan.truncatesLog = recordTime - logTruncatedAt >= lag / 2
         // Writes wait for each attempt, so a failed vacuum is not repeated in the next round.
         if plan.truncatesLog, recordTime - vacuumCheckedAt >= lag / 2 {
-            vacuumCheckedAt = recordTime
             // Silos set the lag to a sixth of the purge time, so this is a quarter of that time.
             plan.vacuumInterval = max(.milliseconds(lag) * 3 / 2, .minutes(1))
         }

@@ -30,9 +30,10 @@ final class PartitionStorage: PartitionComponent {
     let host: PartitionHost
     private let directory: String?
     private let store: StoreQueue
-    /// Admits one write or vacuum at a time, and keeps the store from being closed during it.
+    /// Admits one write at a time, and keeps the store from being closed during a write.
     private let gate: AsyncSemaphore
     private let wake = AsyncNotification()
+    private let vacuum: StoreVacuum
 
     /// The changes that the store lacks, including those that are being written, and their total size.
     private var unwritten: [ChangelogChange] = []
@@ -46,8 +47,6 @@ final class PartitionStorage: PartitionComponent {
     private var hasFailedToWrite = false
     /// The time at which deleted data was last removed from the store's write-ahead log.
     private var logTruncatedAt: ContinuousClock.Instant?
-    /// The copy that a vacuum is writing. A handoff or a takeover interrupts it, because it would have to wait.
-    private var vacuum: StoreCopy?
     /// The reason why the store must be discarded.
     private var damage: String?
 
@@ -64,6 +63,7 @@ final class PartitionStorage: PartitionComponent {
         directory = settings?.directory(of: host.number)
         store = StoreQueue(isInline: settings?.isSimulated ?? false)
         gate = AsyncSemaphore(limit: 1, on: host.context.time.executor)
+        vacuum = StoreVacuum(host: host)
     }
 
     /// The state that cannot be evicted, in bytes.
@@ -143,10 +143,10 @@ final class PartitionStorage: PartitionComponent {
     /// Writes the waiting changes and closes the store. A damaged store is deleted.
     func close() async {
         guard let directory else { return }
-        vacuum.take()?.interrupt()
         // Changes that cannot be written are still in the changelog, from which the next restore reads them.
         try? await flush()
-        await gate.enter {
+        await gate.enterThroughCancellation {
+            vacuum.abandon()
             let isDamaged = damage != nil
             unwritten = []
             unwrittenBytes = 0
@@ -176,7 +176,8 @@ final class PartitionStorage: PartitionComponent {
         return error
     }
 
-    private func use<Value: Sendable>(
+    /// Runs an operation on the store's thread, and discards the store if the operation finds it damaged.
+    func use<Value: Sendable>(
         _ operation: @escaping @Sendable (StateStore) throws(StoreError) -> Value
     ) async throws(KafkaError) -> Value {
         if let damage { throw discard(because: damage) }
@@ -200,8 +201,10 @@ final class PartitionStorage: PartitionComponent {
             offset: reading.next, completeAt: context.clocks.wall() - (context.clocks.monotonic() - reading.completeAt),
             requiredSequence: partition.state.sequence >= old.requiredSequence ? 0 : old.requiredSequence)
         add(page.changes)
-        if partition.isAssigned { vacuum.take()?.interrupt() }
-        if unwrittenBytes >= 4 * PartitionStorage.flushSize { try await flush() }
+        guard unwrittenBytes >= 4 * PartitionStorage.flushSize else { return }
+        // A standby can wait for a vacuum, but a takeover cannot.
+        if !partition.isAssigned { await vacuum.waitForEnd() }
+        if !Task.isCancelled { try await flush() }
     }
 
     /// The value to pass to ``didCommit(_:after:)``. Read it before the commit starts.
@@ -250,6 +253,7 @@ final class PartitionStorage: PartitionComponent {
             let isDue = flushAt.map { $0 <= context.clocks.monotonic() } ?? false
             if isDue { flushAt = nil }
             guard !Task.isCancelled, isDue || unwrittenBytes >= PartitionStorage.flushSize else { continue }
+            await vacuum.waitForEnd()
             do {
                 try await flush()
                 hasFailedToWrite = false
@@ -269,8 +273,9 @@ final class PartitionStorage: PartitionComponent {
     }
 
     private func flush() async throws(KafkaError) {
-        let failure: KafkaError? = await gate.enter {
+        let failure: KafkaError? = await gate.enterThroughCancellation {
             guard let checkpoint else { return nil }
+            vacuum.abandon()
             let changes = unwritten
             let bytes = unwrittenBytes
             let isStandby = partition.reading != nil
@@ -304,47 +309,11 @@ final class PartitionStorage: PartitionComponent {
         try await use { store throws(StoreError) in try store.truncateLog() }
     }
 
-    /// Vacuums the store whenever that is due, until the task is cancelled.
-    func runVacuums() async {
-        guard let interval = context.stores?.vacuumInterval else { return }
-        let checkInterval = min(interval / 8, .minutes(1))
-        var delay = checkInterval
-        // The sleep fails only if the task is cancelled.
-        while (try? await context.clocks.sleep(delay)) != nil {
-            do {
-                try await context.vacuumGate.enter { try await vacuumIfDue(every: interval) }
-                delay = checkInterval
-            } catch {
-                logger.warning(
-                    "Cannot vacuum the local store, so fragments of deleted data remain in it",
-                    metadata: ["error": "\(error)"])
-                // Each attempt may fill the disk for a moment.
-                delay = min(interval / 8, .hours(6))
-            }
-        }
-    }
+    /// Whether the store is open.
+    var isOpen: Bool { checkpoint != nil }
 
-    /// Vacuums the store. Reads continue in the meantime, and changes wait in memory.
-    private func vacuumIfDue(every interval: Duration) async throws {
-        try await gate.enter {
-            guard checkpoint != nil, !Task.isCancelled else { return }
-            let start = now
-            vacuum = try await use { store throws(StoreError) in
-                try store.beginVacuum(every: interval, at: start.wall)
-            }
-            guard let copy = vacuum else { return }
-            defer { vacuum = nil }
-            do {
-                try await copy.write()
-            } catch {
-                // An interrupted vacuum is no failure, and is still due at the next check.
-                if vacuum == nil || Task.isCancelled { return }
-                throw error
-            }
-            try await use { store throws(StoreError) in try store.finishVacuum(with: copy, at: start.wall) }
-            logger.info("Vacuumed the local store", metadata: ["duration": "\(now.instant - start.instant)"])
-        }
-    }
+    /// Vacuums the store whenever that is due, until the task is cancelled.
+    func runVacuums() async { await vacuum.run(on: self) }
 
     private func fetchCandidate() async {
         guard needsCandidate, partition.isServing else { return }
@@ -369,7 +338,6 @@ final class PartitionStorage: PartitionComponent {
         guard partition.state.sequence >= checkpoint.requiredSequence else {
             throw discard(because: "It has commits that the changelog has lost.")
         }
-        vacuum.take()?.interrupt()
         try await flush()
         let capacity = 2 * partition.state.grainCount
         let filter = try await use { store throws(StoreError) in

@@ -33,14 +33,28 @@ actor AsyncSemaphore: SiloActor {
         }
     }
 
+    /// Runs `body` when a permit is available, and waits for one even if the task is cancelled. Use it if the semaphore
+    /// protects state.
+    nonisolated func enterThroughCancellation<Value>(_ body: () async -> Value) async -> Value {
+        _ = await join(isUrgent: { false })?.value()
+        let value = await body()
+        await release()
+        return value
+    }
+
     private func acquire(_ isUrgent: @escaping @Sendable () -> Bool) async -> Bool {
+        await join(isUrgent: isUrgent)?.value(ifCancelled: false) ?? true
+    }
+
+    /// Takes a permit, or else returns the wait for one.
+    private func join(isUrgent: @escaping @Sendable () -> Bool) -> OneShot<Bool>? {
         if free > 0 {
             free -= 1
-            return true
+            return nil
         }
         let wait = OneShot<Bool>()
         waiting.append((wait, isUrgent))
-        return await wait.value(ifCancelled: false)
+        return wait
     }
 
     private func release() {

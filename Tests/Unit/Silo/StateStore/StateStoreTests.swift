@@ -196,6 +196,7 @@ import Testing
     /// Vacuums a store if a minute has passed since the last time, and returns whether it did.
     private func vacuum(_ store: StateStore, at milliseconds: Int64) async throws -> Bool {
         guard let copy = try store.beginVacuum(every: .seconds(60), at: time(milliseconds)) else { return false }
+        defer { copy.close() }
         try await copy.write()
         try store.finishVacuum(with: copy, at: time(milliseconds))
         return true

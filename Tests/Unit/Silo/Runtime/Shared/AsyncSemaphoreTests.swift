@@ -14,6 +14,20 @@ import Testing
         let urgent = Mutex("")
     }
 
+    @Test func aCancelledTaskCanStillWaitForItsPermit() async throws {
+        let gate = AsyncSemaphore(limit: 1, on: QueueExecutor.tests)
+        let notes = Notes()
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            try await gate.enter {
+                group.cancelAll()
+                group.addTask { await gate.enterThroughCancellation { notes.order.withLock { $0.append("second") } } }
+                try await eventually("the cancelled task waits") { await gate.waitingCount == 1 }
+                notes.order.withLock { $0.append("first") }
+            }
+        }
+        #expect(notes.order.withLock { $0 } == ["first", "second"])
+    }
+
     @Test func waiterThatBecomesUrgentEntersFirst() async throws {
         let gate = AsyncSemaphore(limit: 1, on: QueueExecutor.tests)
         let notes = Notes()
