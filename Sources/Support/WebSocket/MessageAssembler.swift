@@ -63,7 +63,7 @@ struct MessageAssembler {
     }
 
     private mutating func event(for frame: WebSocketFrame) throws(WebSocket.Closed) -> Event? {
-        let payload = frame.unmaskedData
+        let payload = frame.unmaskedPayload
         switch frame.opcode {
         case .ping: return .ping(payload)
         case .pong: return nil
@@ -102,4 +102,26 @@ struct MessageAssembler {
     }
 
     private func violation(_ reason: String) -> WebSocket.Closed { WebSocket.Closed(code: 1_002, reason: reason) }
+}
+
+extension WebSocketFrame {
+    /// The payload without its mask. SwiftNIO's `unmaskedData` handles one byte at a time, which occupies the event loop
+    /// for tens of milliseconds in a development build.
+    fileprivate var unmaskedPayload: ByteBuffer {
+        guard let maskKey else { return data }
+        let mask = Array(maskKey) + Array(maskKey)
+        let maskWord = mask.withUnsafeBytes { $0.loadUnaligned(as: UInt64.self) }
+        var payload = data
+        payload.withUnsafeMutableReadableBytes { bytes in
+            guard let start = bytes.baseAddress else { return }
+            var offset = 0
+            while offset + 8 <= bytes.count {
+                let word = UnsafeRawPointer(start + offset).loadUnaligned(as: UInt64.self)
+                (start + offset).storeBytes(of: word ^ maskWord, as: UInt64.self)
+                offset += 8
+            }
+            for index in offset..<bytes.count { bytes[index] ^= mask[index - offset] }
+        }
+        return payload
+    }
 }
