@@ -16,7 +16,7 @@ struct ConversationListener: Sendable {
 
     let cluster: OrchestraClient
     let workflow: GrainReference<WorkflowGrain>
-    private let stream: GrainReference<TokenStream>
+    private let streamKey: String
     private let subscription: GrainReference<TokenSubscription>
     private let end: ContinuousClock.Instant
     private let onEvent: EventHandler?
@@ -30,7 +30,7 @@ struct ConversationListener: Sendable {
         onEvent: EventHandler?
     ) throws(OrchestraError) {
         self.cluster = cluster
-        stream = try cluster.grain(TokenStream.self, key: id)
+        streamKey = id
         subscription = try cluster.grain(TokenSubscription.self, key: id)
         // The entries are queued for a receiver that may be slow, so they count against the node's memory.
         workflow = try cluster.countingLargeReplies().grain(WorkflowGrain.self, key: id)
@@ -224,8 +224,11 @@ struct ConversationListener: Sendable {
         var version: UInt64 = 0
         var run: String?
         while !Task.isCancelled {
+            // Each chunk counts against the node's memory until it has been handled.
+            let client = cluster.countingOnePage()
+            defer { client.blobAccount?.close() }
             do throws(OrchestraError) {
-                let reply = try await stream.query(
+                let reply = try await client.grain(TokenStream.self, key: streamKey).query(
                     TokenStream.Read(attempt: attempt, start: position), timeout: .seconds(30), newerThan: version)
                 if let found = reply.value?.run, found != run { run = try await workflow.query(GetRunID()).value }
                 version = reply.version
