@@ -64,6 +64,25 @@ class TestBursts(ChannelCase):
 
         eventually("some lists have arrived", has_responses, 120)
 
+    def test_a_burst_of_large_socket_messages_takes_little_memory(self):
+        mallory = self.user("mallory")
+        clients = [self.connect(mallory) for _ in range(100)]
+        gateway = psutil.Process(self.cluster.pids()["gateway-1"])
+        before = gateway.memory_info().rss
+        edited = [json.loads("[" * 20 + "0" + "]" * 20)] * 5_900
+        request = {"id": "1", "type": "decide", "approvalId": "x/0", "decision": "approve", "edited": edited}
+        message = json.dumps(request)
+        for client in clients:
+            client.connection.send(message)
+        for client in clients:
+            assert client.next("1")["type"] == "error"
+            assert gateway.memory_info().rss - before < 220 << 20
+
+    def test_a_stream_cannot_keep_a_large_request(self):
+        client = self.connect(self.user("mallory"))
+        assert client.refusal("followNotifications", after="0" * 5_000) == "invalidArgument"
+        assert client.refusal("followNotifications", after="0") is None
+
     def test_an_idle_connection_does_not_keep_large_buffers(self):
         mallory = self.user("mallory")
         gateway = psutil.Process(self.cluster.pids()["gateway-1"])

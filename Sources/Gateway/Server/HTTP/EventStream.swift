@@ -180,8 +180,13 @@ final class StreamSlot: Sendable {
     private let count: Int
 
     /// - Throws: ``Problem`` 503 if the stream limit is reached.
-    init(_ streams: ConcurrencyLimiter, _ holder: ConcurrencyLimiter.Holder, inputSize: Int) throws(Problem) {
-        let count = 1 + inputSize / StreamSlot.bytesPerSlot
+    convenience init(_ streams: ConcurrencyLimiter, _ holder: ConcurrencyLimiter.Holder, inputSize: Int) throws(Problem)
+    {
+        try self.init(streams, holder, count: 1 + inputSize / StreamSlot.bytesPerSlot)
+    }
+
+    /// - Throws: ``Problem`` 503 if the stream limit is reached.
+    init(_ streams: ConcurrencyLimiter, _ holder: ConcurrencyLimiter.Holder, count: Int) throws(Problem) {
         guard streams.acquire(count, for: holder) else {
             throw Problem(
                 .serviceUnavailable, code: "overloaded",

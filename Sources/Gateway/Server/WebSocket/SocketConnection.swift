@@ -14,25 +14,23 @@ final class SocketConnection: Sendable {
     private typealias Frame = API.Socket.Frame
 
     private static let maximumStreams = 100
+    /// The size up to which a message counts toward no limit, in bytes. A stream keeps its request, so only such a
+    /// message can start one.
+    private static let smallMessageSize = 4 << 10
     private static let credentialCheckInterval = Duration.seconds(5)
 
     private let socket: WebSocket
     private let context: Routes.Context
     private let services: UserServices
-    private let streamLimit: ConcurrencyLimiter
-    private let unsentBytes: ConcurrencyLimiter
+    private let limits: SocketLimits
     /// The signal that stops each open stream, keyed by the id of the request that started it.
     private let streams = Mutex<[String: OneShot<Void>]>([:])
 
-    init(
-        socket: WebSocket, context: Routes.Context, services: UserServices, streamLimit: ConcurrencyLimiter,
-        unsentBytes: ConcurrencyLimiter
-    ) {
-        self.unsentBytes = unsentBytes
+    init(socket: WebSocket, context: Routes.Context, services: UserServices, limits: SocketLimits) {
         self.socket = socket
         self.context = context
         self.services = services
-        self.streamLimit = streamLimit
+        self.limits = limits
     }
 
     /// Serves the connection until it closes.
@@ -41,7 +39,7 @@ final class SocketConnection: Sendable {
         await withDiscardingTaskGroup { group in
             group.addTask { await self.closeWhenNecessary() }
             while let message = try? await socket.receive(), await checkCredential() {
-                let stream = await tenant.withOwnThreads { await handle(message) }
+                let stream = await handleInTurn(message)
                 if let stream { group.addTask { await tenant.withOwnThreads { await stream() } } }
             }
             group.cancelAll()
@@ -64,6 +62,25 @@ final class SocketConnection: Sendable {
         return false
     }
 
+    /// Handles a message on its tenant's threads. A large message counts toward the limits, and waits for its turn.
+    private func handleInTurn(_ message: WebSocket.Message) async -> (@Sendable () async -> Void)? {
+        let tenant = context.caller.homeTenant
+        let size = message.size
+        guard size > SocketConnection.smallMessageSize else {
+            return await tenant.withOwnThreads { await handle(message) }
+        }
+        guard limits.bufferedInput.acquire(size, for: context.holder) else {
+            await socket.close(code: 1_013, reason: "Too many large messages are waiting. Reconnect and try again.")
+            return nil
+        }
+        defer { limits.bufferedInput.release(size, for: context.holder) }
+        // The wait fails only if the task is cancelled, which also ends the receive loop.
+        return try? await limits.largeMessages.run(for: tenant, user: context.holder.name) {
+            guard await checkCredential() else { return nil }
+            return await tenant.withOwnThreads { await handle(message) }
+        }
+    }
+
     /// Responds to a request. If the request starts a stream, the result runs that stream.
     private func handle(_ message: WebSocket.Message) async -> (@Sendable () async -> Void)? {
         var id: String?
@@ -83,7 +100,13 @@ final class SocketConnection: Sendable {
             case .unfollow(let stream):
                 _ = streams.withLock { $0[stream] }?.resolve(())
                 try await send(Frame(type: .result, id: id, data: API.Empty().json))
-            case .stream(let data, let stream): return try await open(stream, id: id, result: data.json)
+            case .stream(let data, let slotCount, let stream):
+                guard message.size <= SocketConnection.smallMessageSize else {
+                    throw Problem.invalid(
+                        "A request that starts a stream can have at most \(SocketConnection.smallMessageSize) bytes.",
+                        "Send the id and the cursor unchanged.")
+                }
+                return try await open(stream, id: id, slotCount: slotCount, result: data.json)
             }
         } catch {
             // Sending fails only if the connection has ended, which also ends the receive loop.
@@ -92,7 +115,7 @@ final class SocketConnection: Sendable {
         return nil
     }
 
-    private func open(_ stream: @escaping SocketStream, id: String, result: JSONValue) async throws
+    private func open(_ stream: @escaping SocketStream, id: String, slotCount: Int, result: JSONValue) async throws
         -> @Sendable () async -> Void
     {
         guard streams.withLock({ $0.count }) < SocketConnection.maximumStreams else {
@@ -100,7 +123,7 @@ final class SocketConnection: Sendable {
                 .overloaded, "A connection can have at most \(SocketConnection.maximumStreams) streams.",
                 nextStep: "Stop a stream with unfollow.")
         }
-        let slot = try StreamSlot(streamLimit, context.holder, inputSize: 0)
+        let slot = try StreamSlot(limits.streams, context.holder, count: slotCount)
         let stop = OneShot<Void>()
         try await send(Frame(type: .result, id: id, data: result))
         streams.withLock { $0[id] = stop }
@@ -141,11 +164,11 @@ final class SocketConnection: Sendable {
     private func send(_ frame: Frame) async throws {
         guard await checkCredential() else { throw CancellationError() }
         let text = frame.json.jsonText
-        guard unsentBytes.acquire(text.utf8.count, for: context.holder) else {
+        guard limits.unsentBytes.acquire(text.utf8.count, for: context.holder) else {
             await socket.close(code: 1_013, reason: "Too much data is unread. Reconnect and resume from your cursors.")
             throw CancellationError()
         }
-        defer { unsentBytes.release(text.utf8.count, for: context.holder) }
+        defer { limits.unsentBytes.release(text.utf8.count, for: context.holder) }
         try await socket.send(.text(text))
     }
 
@@ -160,5 +183,15 @@ final class SocketConnection: Sendable {
             problem.nextStep = "Retry in a moment."
         }
         return API.Socket.Failure(code: problem.code, message: problem.shownDetail, nextStep: problem.nextStep)
+    }
+}
+
+extension WebSocket.Message {
+    /// The size of the payload, in bytes.
+    fileprivate var size: Int {
+        switch self {
+        case .text(let text): text.utf8.count
+        case .binary(let bytes): bytes.count
+        }
     }
 }

@@ -11,16 +11,12 @@ struct SocketEndpoint: Sendable {
 
     private let services: UserServices
     private let connections: ConcurrencyLimiter
-    private let streams: ConcurrencyLimiter
-    private let unsentBytes: ConcurrencyLimiter
-    private let bufferedInput: ConcurrencyLimiter
+    private let limits: SocketLimits
 
     init(_ services: UserServices) {
         self.services = services
         connections = ConcurrencyLimiter(maximumCount: services.limits.maximumSockets)
-        streams = ConcurrencyLimiter(maximumCount: services.limits.maximumSocketStreams)
-        unsentBytes = ConcurrencyLimiter(maximumCount: services.limits.maximumUnsentSocketBytes)
-        bufferedInput = ConcurrencyLimiter(maximumCount: services.limits.maximumBufferedSocketInput)
+        limits = SocketLimits(services.limits)
     }
 
     func connect(_ request: Request, _ context: Routes.Context) async throws -> Response {
@@ -32,8 +28,8 @@ struct SocketEndpoint: Sendable {
         }
         let slot = try StreamSlot(connections, context.holder, inputSize: 0)
         let limiter = InputLimiter { [holder = context.holder] change in
-            guard change < 0 else { return bufferedInput.acquire(change, for: holder) }
-            bufferedInput.release(-change, for: holder)
+            guard change < 0 else { return limits.bufferedInput.acquire(change, for: holder) }
+            limits.bufferedInput.release(-change, for: holder)
             return true
         }
         return try await request.upgrade(
@@ -41,9 +37,7 @@ struct SocketEndpoint: Sendable {
             maximumMessageSize: services.limits.maximumSocketMessageSize, limiter: limiter
         ) { socket in
             defer { withExtendedLifetime(slot) {} }
-            await SocketConnection(
-                socket: socket, context: context, services: services, streamLimit: streams, unsentBytes: unsentBytes
-            ).run()
+            await SocketConnection(socket: socket, context: context, services: services, limits: limits).run()
         }
     }
 }

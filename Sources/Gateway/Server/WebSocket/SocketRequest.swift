@@ -20,8 +20,8 @@ typealias SocketStream = @Sendable (_ send: @escaping @Sendable (SocketEvent) as
 struct SocketRequest {
     enum Outcome {
         case result(any APIValue)
-        /// A result that is followed by events.
-        case stream(any APIValue, SocketStream)
+        /// A result that is followed by events. The stream counts as `slotCount` streams toward the gateway's limit.
+        case stream(any APIValue, slotCount: Int, SocketStream)
         /// The request asks to stop the stream with this id.
         case unfollow(String)
     }
@@ -134,7 +134,7 @@ struct SocketRequest {
         let start = try position(request.after)
         // This read makes an invalid cursor fail the request instead of the stream.
         _ = try await firstSession.notifications(after: start, limit: 1)
-        return .stream(API.Empty()) { send in
+        return .stream(API.Empty(), slotCount: 1) { send in
             var cursor = start
             while true {
                 let session = try UserSession(group: request.group, cluster: user.calls.cluster.countingOnePage())
@@ -159,7 +159,7 @@ struct SocketRequest {
         let id = try user.key(toRead: request.workflowId)
         _ = try await WorkflowCalls(cluster: user.calls.cluster.countingLargeReplies()).status(
             of: id, timeout: .seconds(10))
-        return .stream(API.Socket.WorkflowResult(workflowId: id)) { send in
+        return .stream(API.Socket.WorkflowResult(workflowId: id), slotCount: 1) { send in
             var cursor = request.after
             while true {
                 let calls = WorkflowCalls(cluster: user.calls.cluster.countingOnePage())
@@ -186,7 +186,8 @@ struct SocketRequest {
             }
         let follower = try await ConversationFollower(
             id, from: start, includesReasoning: request.reasoning ?? false, cluster: user.calls.cluster)
-        return .stream(API.Socket.ConversationResult(conversationId: id)) { send in
+        // A follower keeps several polls open, each with its own task.
+        return .stream(API.Socket.ConversationResult(conversationId: id), slotCount: 3) { send in
             try await follower.run { try await send(SocketEvent($0)) }
         }
     }
