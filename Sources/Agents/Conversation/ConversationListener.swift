@@ -291,10 +291,38 @@ struct ConversationListener: Sendable {
 
 /// Merges streamed text and transcript entries into one ordered sequence of events. It performs no I/O.
 struct EventMerger {
+    /// The progress of a streamed response. It has only a hash of the text, because a response can have thousands of
+    /// followers, and what they keep counts toward no limit.
+    private struct Streamed {
+        let entryIndex: Int
+        let attempt: Int64
+        var end = TokenStream.Position()
+        var calls: [ToolCall]?
+        var textHasher = Hasher()
+
+        mutating func append(_ chunk: TokenStream.Chunk) {
+            var text = chunk.text
+            text.withUTF8 { textHasher.combine(bytes: UnsafeRawBufferPointer($0)) }
+            end.text += chunk.end.text
+            end.reasoning += chunk.end.reasoning
+            calls = chunk.calls
+        }
+
+        /// Returns whether the streamed text is the beginning of a text.
+        func isPrefix(of text: String) -> Bool {
+            var text = text
+            var hasher = Hasher()
+            text.withUTF8 {
+                hasher.combine(bytes: UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer($0).prefix(end.text)))
+            }
+            return hasher.finalize() == textHasher.finalize()
+        }
+    }
+
     /// The index of the next transcript entry.
     private var next: Int
     /// The part of that entry that has been streamed so far.
-    private var streamed: TokenStream.Chunk?
+    private var streamed: Streamed?
     /// Chunks that arrived before the transcript entries that precede them.
     private var buffered: [TokenStream.Chunk] = []
 
@@ -315,7 +343,7 @@ struct EventMerger {
             return []
         }
         var events: [ConversationEvent] = []
-        var known = TokenStream.Chunk(entryIndex: chunk.entryIndex, attempt: chunk.attempt, text: "")
+        var known = Streamed(entryIndex: chunk.entryIndex, attempt: chunk.attempt)
         if let streamed, streamed.entryIndex == chunk.entryIndex {
             if streamed.attempt == chunk.attempt { known = streamed } else { events.append(.restarted) }
         }
@@ -352,8 +380,7 @@ struct EventMerger {
             entryIndex: entryIndex, attempt: 0, text: message.content, reasoning: message.reasoning)
         var hasSentCalls = false
         if let known {
-            if message.content.utf8.starts(with: known.text.utf8), known.calls ?? message.toolCalls == message.toolCalls
-            {
+            if known.isPrefix(of: message.content), known.calls ?? message.toolCalls == message.toolCalls {
                 rest = rest.suffix(from: known.end)
                 hasSentCalls = known.calls != nil
             } else {
