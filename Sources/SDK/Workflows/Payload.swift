@@ -79,7 +79,7 @@ package struct Payload: Codable, Sendable, Hashable {
             text.append(UInt8(ascii: "]"))
         } else if let object = value.objectValue {
             let members = try object.map { (quotedName: try MessageCoding.encode($0.key), value: $0.value) }
-                .sorted { $0.quotedName.dropLast().lexicographicallyPrecedes($1.quotedName.dropLast()) }
+                .sorted { precedes($0.quotedName, $1.quotedName) }
             text.append(UInt8(ascii: "{"))
             for (index, member) in members.enumerated() {
                 if index > 0 { text.append(UInt8(ascii: ",")) }
@@ -93,6 +93,19 @@ package struct Payload: Codable, Sendable, Hashable {
         }
     }
 
+    /// Compares two quoted names byte by byte, without their closing quotation marks.
+    private static func precedes(_ left: Bytes, _ right: Bytes) -> Bool {
+        // Generic algorithms are much slower in the unoptimized development build.
+        left.withUnsafeBytes { left in
+            right.withUnsafeBytes { right in
+                let end = min(left.count, right.count) - 1
+                var index = 0
+                while index < end, left[index] == right[index] { index += 1 }
+                return index < end ? left[index] < right[index] : left.count < right.count
+            }
+        }
+    }
+
     /// Decodes a workflow from its input, which is a JSON object with the workflow's properties.
     ///
     /// If the workflow has exactly one required property and that property is a string, the input can also be a plain
@@ -101,7 +114,8 @@ package struct Payload: Codable, Sendable, Hashable {
     /// - Parameter sole: The name of that property, or `nil` if there is none.
     func properties<W: Workflow>(of _: W.Type, sole: String?) throws(OrchestraError) -> W {
         let bytes = Bytes(text.utf8)
-        guard let sole else { return try MessageCoding.decode(W.self, from: bytes) }
+        let isObject = isJSON && bytes.first == UInt8(ascii: "{")
+        guard let sole, !isObject else { return try MessageCoding.decode(W.self, from: bytes) }
         if isJSON || text.hasPrefix("{"), let value = try? JSONValue(parsing: bytes) {
             if value[sole] != nil { return try MessageCoding.decode(W.self, from: bytes) }
             if isJSON, value.stringValue == nil { return try MessageCoding.decode(W.self, from: bytes) }

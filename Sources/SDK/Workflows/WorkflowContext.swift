@@ -114,7 +114,8 @@ public struct WorkflowContext: Sendable {
         }
         let list = DurableList<JSONDocument>.written
         let command = StepCommand(
-            StepRequest(step, kind: .entries, input: StepRequest.digest(of: encoded.joined())), isSame: { _ in true },
+            StepRequest(step, kind: .entries, input: StepRequest.digest(of: encoded.reduce(into: [], +=))),
+            isSame: { _ in true },
             act: { turn, _ in
                 let present = turn.count(of: list)
                 var count = count

@@ -190,7 +190,7 @@ package struct StepRequest: Codable, Sendable, Hashable {
 
     /// Identifies the step's kind, target and input. A fork or reset reuses a result only for the same fingerprint.
     var fingerprint: String {
-        StepRequest.digest(of: [kind.rawValue, target, input ?? ""].lazy.map(\.utf8).joined(separator: [0]))
+        StepRequest.digest(of: "\(kind.rawValue)\0\(target)\0\(input ?? "")".utf8)
     }
 
     package static func digest(of bytes: some Sequence<UInt8>) -> String {

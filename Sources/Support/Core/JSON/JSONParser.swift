@@ -90,16 +90,20 @@ package struct JSONParser {
         // Most objects have few members, for which a linear search is faster than a set.
         var few: [String] = []
         var many: Set<String> = []
+        func isNew(_ name: String) -> Bool {
+            guard few.count < 16 else { return many.insert(name).inserted }
+            guard !few.contains(name) else { return false }
+            few.append(name)
+            if few.count == 16 { many = Set(few) }
+            return true
+        }
         try list(until: "}") { (parser) throws(JSONParseError) in
             parser.memberStart = parser.position
             guard parser.peek == UInt8(ascii: "\"") else {
                 throw parser.fail("expected a name in quotes, not \(parser.found)")
             }
             let name = try parser.string()
-            guard !few.contains(name), few.count < 16 || many.insert(name).inserted else {
-                throw parser.problem("\"\(name)\" is given twice")
-            }
-            if few.count < 16 { few.append(name) }
+            guard isNew(name) else { throw parser.problem("\"\(name)\" is given twice") }
             parser.skipSpace()
             guard parser.consume(":") else {
                 throw parser.fail("expected \":\" after \"\(name)\", not \(parser.found)")
@@ -163,7 +167,7 @@ package struct JSONParser {
 
     private mutating func digits() throws(JSONParseError) {
         let start = position
-        while let byte = peek, (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte) { position += 1 }
+        while let byte = peek, byte >= UInt8(ascii: "0"), byte <= UInt8(ascii: "9") { position += 1 }
         guard position > start else { throw fail("expected a digit, not \(found)") }
     }
 
@@ -189,7 +193,7 @@ package struct JSONParser {
                 }
                 return CombiningMarks.limited(in: text)
             case UInt8(ascii: "\\"):
-                unescaped += bytes[run..<position]
+                if run < position { append(run..<position, to: &unescaped) }
                 try escape(into: &unescaped)
                 run = position
             default:
@@ -198,6 +202,16 @@ package struct JSONParser {
         }
         position = start
         throw fail("the string that begins here does not end")
+    }
+
+    private func append(_ range: Range<Int>, to text: inout [UInt8]) {
+        // Between two escapes, a loop is much faster than a generic algorithm in the unoptimized development build.
+        guard range.upperBound - range.lowerBound <= 16 else { return text += bytes[range] }
+        var index = range.lowerBound
+        while index < range.upperBound {
+            text.append(bytes[index])
+            index += 1
+        }
     }
 
     /// Returns the index of the next quotation mark, backslash or control character, or `nil` if there is none.
@@ -235,7 +249,7 @@ package struct JSONParser {
                 position = start
                 throw fail("a \\u escape of half a surrogate pair")
             }
-            text += UTF8.encode(scalar).map(Array.init) ?? []
+            UTF8.encode(scalar) { text.append($0) }
         default:
             position = start
             throw fail("an escape that JSON does not have")
@@ -259,11 +273,17 @@ package struct JSONParser {
 
     private mutating func hexadecimalUnit() throws(JSONParseError) -> UInt32 {
         var unit: UInt32 = 0
-        for _ in 0..<4 {
-            guard let byte = peek, let digit = Character(Unicode.Scalar(byte)).hexDigitValue, byte < 0x80 else {
+        let end = position + 4
+        while position < end {
+            let byte = peek ?? 0
+            let lowercase = byte | 0x20
+            if byte >= UInt8(ascii: "0"), byte <= UInt8(ascii: "9") {
+                unit = unit * 16 + UInt32(byte - UInt8(ascii: "0"))
+            } else if lowercase >= UInt8(ascii: "a"), lowercase <= UInt8(ascii: "f") {
+                unit = unit * 16 + UInt32(lowercase - UInt8(ascii: "a")) + 10
+            } else {
                 throw fail("a \\u escape needs four hexadecimal digits")
             }
-            unit = unit << 4 | UInt32(digit)
             position += 1
         }
         return unit
@@ -274,7 +294,7 @@ package struct JSONParser {
     private var peek: UInt8? { position < bytes.count ? bytes[position] : nil }
 
     private mutating func skipSpace() {
-        while let byte = peek, byte == 0x20 || (0x09...0x0D).contains(byte) && byte != 0x0B && byte != 0x0C {
+        while let byte = peek, byte == 0x20 || byte == 0x0A || byte == 0x0D || byte == 0x09 {
             position += 1
         }
     }
