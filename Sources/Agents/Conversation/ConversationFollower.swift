@@ -32,8 +32,6 @@ package struct ConversationFollower: Sendable {
         case entries([ConversationEntry], [ConversationEvent])
     }
 
-    private typealias Updates = AsyncThrowingStream<(update: Update, handled: OneShot<Void>), any Error>
-
     /// The maximum total size of the messages of one page that are loaded from the blob store, in bytes.
     private static let maximumLoadedSize = 8 << 20
 
@@ -70,24 +68,24 @@ package struct ConversationFollower: Sendable {
     }
 
     private func forwardEvents(to receive: (Event) async throws -> Void) async throws {
-        let (updates, continuation) = Updates.makeStream()
+        let updates = Handover<Update>()
         try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }
-            group.addTask { await listener.readTokenStream { await submit(.chunk($0), to: continuation) } }
+            group.addTask { await listener.readTokenStream { await updates.send(.chunk($0)) } }
             group.addTask { await listener.renewSubscription() }
             group.addTask {
                 do {
-                    try await readTranscript(into: continuation)
-                    continuation.finish()
+                    try await readTranscript(into: updates)
+                    updates.finish()
                 } catch {
-                    continuation.finish(throwing: error)
+                    updates.finish(throwing: error)
                 }
             }
             var merger = EventMerger(next: first, includesReasoning: listener.includesReasoning)
             var details = Details(position: first)
-            for try await (update, handled) in updates {
-                defer { _ = handled.resolve(()) }
-                switch update {
+            for try await item in updates.items {
+                defer { item.markHandled() }
+                switch item.value {
                 case .chunk(let chunk):
                     for event in merger.apply(chunk) { try await receive(.transient(event)) }
                 case .entries(let entries, let others):
@@ -122,28 +120,21 @@ package struct ConversationFollower: Sendable {
         return [.failure(failure.error, details)] + merged.map(Event.transient)
     }
 
-    /// Waits until an update has been handled. A slow receiver therefore gets fewer and larger chunks, and no queue
-    /// grows.
-    private func submit(_ update: Update, to updates: Updates.Continuation) async {
-        let handled = OneShot<Void>()
-        updates.yield((update, handled))
-        await handled.value(ifCancelled: ())
-    }
-
-    private func readTranscript(into updates: Updates.Continuation) async throws {
+    private func readTranscript(into updates: Handover<Update>) async throws {
         var next: Int = first
         var version: UInt64? = nil
         var approvals = PendingApprovalFeed(listener.workflow)
         var reportedDelay: String?
         let key = listener.workflow.id.key
-        let members = MemberListeners(of: listener) { await submit(.entries([], [$0]), to: updates) }
+        let members = MemberListeners(of: listener) { await updates.send(.entries([], [$0])) }
         defer { members.cancel() }
         while true {
             // Each page counts against the node's memory only until it has been handled.
             let cluster = listener.cluster.countingOnePage()
             defer { cluster.blobAccount?.close() }
+            let workflow = try cluster.acrossTenants.grain(WorkflowGrain.self, key: key)
+            approvals.workflow = workflow
             let (status, page, current) = try await retryingOutages { [next, version] in
-                let workflow = try cluster.acrossTenants.grain(WorkflowGrain.self, key: key)
                 // The status is read first, so that no entry can follow a status that is final.
                 let (status, current) = try await workflow.query(
                     GetStatus(), timeout: .seconds(30), newerThan: version)
@@ -156,7 +147,7 @@ package struct ConversationFollower: Sendable {
             let ended = Set(page.elements.compactMap(\.asMember).filter(\.hasEnded).map(\.workflowID))
             for entry in page.elements {
                 await members.follow(entry, skipping: version == nil ? ended : [])
-                await submit(.entries([entry], []), to: updates)
+                await updates.send(.entries([entry], []))
             }
             var events: [ConversationEvent] = []
             if page.next == nil {
@@ -171,7 +162,7 @@ package struct ConversationFollower: Sendable {
             let delay = status.isFinished ? nil : status.error
             if let delay, delay != reportedDelay { events.append(.delayed(delay)) }
             reportedDelay = delay
-            await submit(.entries([], events), to: updates)
+            await updates.send(.entries([], events))
             if status.isFinished, page.next == nil { return }
             next += page.elements.count
             version = page.next == nil ? current : nil

@@ -73,7 +73,7 @@ package final class Gateway: Service {
         if configuration.blobStore != nil { limits.maximumBlobSize = TenantBlobs.maximumSize }
         let accepted = RecentlyAccepted(capacity: limits.rememberedWorkflows)
         let siloUnavailableReason = siloUnavailableReason ?? Gateway.connectionProblem(of: calls)
-        var client = OrchestraClient(handler: calls, blobStore: configuration.blobStore)
+        var client = OrchestraClient(handler: SharedPolls(next: calls), blobStore: configuration.blobStore)
         client.blobMemory = BlobMemoryBudget(limit: configuration.blobMemoryLimit)
         cluster = client
         let functions = WorkflowFunction.latest(of: workflows).filter(\.isPublic)

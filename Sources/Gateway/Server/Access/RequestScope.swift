@@ -79,17 +79,39 @@ final class RequestScope: Sendable {
             nextStep: "Ask for less at a time, or use the command line, which has no such limit.")
     }
 
+    /// Makes a call. The reads of a stream take turns with those of its tenant's other streams.
+    private func send(_ request: GrainCallRequest) async throws(OrchestraError) -> GrainCallReply {
+        guard timeout == nil, request.isBriefRead else { return try await system.handler.handle(request) }
+        let caller = principal.caller
+        do {
+            return try await access.streamReads.run(for: caller.homeTenant, user: caller.ownerID) {
+                try await system.handler.handle(request)
+            }
+        } catch {
+            throw error as? OrchestraError
+                ?? OrchestraError(.unavailable, "The call to \(request.grain) was cancelled.")
+        }
+    }
+
     private struct ScopedCalls: GrainCallHandler {
         let scope: RequestScope
 
         func handle(_ request: GrainCallRequest) async throws(OrchestraError) -> GrainCallReply {
             try scope.checkCredential()
             try scope.checkDeadline()
-            let reply = try await scope.system.handler.handle(request)
+            let reply = try await scope.send(request)
             // A long poll must not return data from after the revocation. A command has already taken effect.
             if request.kind != .command { try scope.checkCredential() }
             return reply
         }
+    }
+}
+
+extension GrainCallRequest {
+    /// Whether the call is a query that returns without waiting for a change. Some queries wait by themselves, and
+    /// have a longer timeout than the default for that reason.
+    fileprivate var isBriefRead: Bool {
+        kind == .query && !isLongPoll && (method == ReadElements.name || timeLeft <= .seconds(10))
     }
 }
 

@@ -103,7 +103,8 @@ extension GrainReference<WorkflowGrain> {
 
 /// Follows the pending approval requests of a workflow and all its descendants.
 package struct PendingApprovalFeed: Sendable {
-    private let workflow: GrainReference<WorkflowGrain>
+    /// The workflow. A reader can replace the reference between two calls, so that another account counts the replies.
+    package var workflow: GrainReference<WorkflowGrain>
     /// The index of the next entry of the log, and the workflow's version when the previous one was read.
     private var position = 0
     private var version: UInt64?
