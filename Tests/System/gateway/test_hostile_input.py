@@ -98,6 +98,8 @@ class TestHostileInput(ChannelCase):
         if response.status >= 400 and len(response.body) > 64 << 10:
             self.problems.append(f"{operation}, {what}: The refusal has {len(response.body)} bytes.")
 
+    # The test sends thousands of requests, each of which has its own limit.
+    @pytest.mark.timeout(1_500)
     def test_every_operation_refuses_or_handles_hostile_input_cheaply(self):
         for operation in self.operations:
             self.send_hostile_ids(operation)
@@ -203,25 +205,27 @@ class TestEndlessHandshake(ChannelCase):
         mallory.delivery(subscription, lambda delivery: re.search("(?i)timeout|timed out", delivery["lastError"] or ""))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.cluster(shared=False, partitions=1)
 class TestCrowdedPartition(ChannelCase):
     def test_the_streams_of_a_tenant_leave_room_for_other_tenants(self):
         mallory = self.user("mallory")
-        id = mallory.start("Tagged", {"attributes": {}, "waits": True})
-        eventually("the workflow waits", lambda: mallory.get(f"/v1/workflows/{id}")["steps"])
-        # Each stream is a waiting query, and a partition has room for 8,192.
-        for _ in range(85):
-            client = self.connect(mallory, ping_interval=None, close_timeout=0.1)
-            for number in range(100):
-                client.connection.send(json.dumps({"type": "followWorkflow", "id": f"{number}", "workflowId": id}))
-            assert client.next("99")["type"] == "result"
+        ids = [mallory.start("Tagged", {"attributes": {}, "waits": True}) for _ in range(100)]
+        eventually("the workflows wait", lambda: mallory.get(f"/v1/workflows/{ids[-1]}")["steps"])
+        # A partition has room for 8,192 waiting queries. Streams share one only if they have the same caller.
+        for number in range(85):
+            caller = self.user("mallory", groups=[f"group-{number}"])
+            client = self.connect(caller, ping_interval=None, close_timeout=0.1)
+            for id in ids:
+                client.connection.send(json.dumps({"type": "followWorkflow", "id": id, "workflowId": id}))
+            assert client.next(ids[-1])["type"] == "result"
 
         ada = self.user("ada", tenant="other")
         events = ada.call("POST", "/v1/conversations/chat", {"agent": "clerk", "text": "Hi."})
         assert "event: answer" in events, events
 
 
+@pytest.mark.timing
 @pytest.mark.cluster(shared=False)
 class TestExpensiveRequests(ChannelCase):
     def test_expensive_requests_delay_only_their_own_tenant(self):
