@@ -33,7 +33,7 @@ struct ConversationListener: Sendable {
         streamKey = id
         subscription = try cluster.grain(TokenSubscription.self, key: id)
         // The entries are queued for a receiver that may be slow, so they count against the node's memory.
-        workflow = try cluster.countingLargeReplies().grain(WorkflowGrain.self, key: id)
+        workflow = try cluster.countingLargeReplies(beyond: 32 << 10).grain(WorkflowGrain.self, key: id)
         blobs = cluster.blobs(of: workflow.id.key)
         self.end = end
         self.includesReasoning = includesReasoning
@@ -95,45 +95,46 @@ struct ConversationListener: Sendable {
     func answer(
         to message: String, from first: Int
     ) async throws -> (entry: ConversationEntry, usage: TokenUsage) {
-        let (updates, continuation) = AsyncThrowingStream.makeStream(of: Update.self)
+        let updates = Handover<Update>()
         return try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }
             group.addTask {
-                let members = MemberListeners(of: self) { continuation.yield(.event($0)) }
+                let members = MemberListeners(of: self) { await self.sendStreamed(.event($0), to: updates) }
                 defer { members.cancel() }
                 do {
                     try await self.readLog(from: first, untilAnswerTo: message) { entry in
                         if self.onEvent != nil { await members.follow(entry) }
-                        continuation.yield(.entry(entry))
+                        updates.enqueue(.entry(entry))
                     }
                 } catch {
-                    continuation.finish(throwing: error)
+                    updates.finish(throwing: error)
                 }
             }
             if onEvent != nil {
                 group.addTask {
                     await ListenerScope.read(as: .tokens) {
-                        await self.readTokenStream { continuation.yield(.chunk($0)) }
+                        await self.readTokenStream { await self.sendStreamed(.chunk($0), to: updates) }
                     }
                 }
                 group.addTask { await self.renewSubscription() }
                 if !isForMember {
                     group.addTask {
                         await ListenerScope.read(as: .approvals) {
-                            await self.readApprovals { continuation.yield(.event(.approvalRequested($0))) }
+                            await self.readApprovals { updates.enqueue(.event(.approvalRequested($0))) }
                         }
                     }
                 }
                 group.addTask {
                     await ListenerScope.read(as: .status) {
-                        await self.readDelays { continuation.yield(.event(.delayed($0))) }
+                        await self.readDelays { updates.enqueue(.event(.delayed($0))) }
                     }
                 }
             }
             var merger = EventMerger(next: first, includesReasoning: includesReasoning)
             var usage: TokenUsage?
-            for try await item in updates {
-                switch item {
+            for try await item in updates.items {
+                defer { item.markHandled() }
+                switch item.value {
                 case .chunk(let chunk):
                     for event in merger.apply(chunk) { try await onEvent?(event) }
                 case .event(let event): try await onEvent?(event)
@@ -145,6 +146,13 @@ struct ConversationListener: Sendable {
             }
             throw CancellationError()
         }
+    }
+
+    /// Passes streamed text on. A node waits for the receiver, because no account counts the queued text.
+    private func sendStreamed(_ update: Update, to updates: Handover<Update>) async {
+        // Other clients keep polling. A test cluster moves its clock only while all readers do. See ``ListenerScope``.
+        guard cluster.blobMemory != nil else { return updates.enqueue(update) }
+        await updates.send(update)
     }
 
     /// Waits until the workflow has ended, and only then reads the transcript and reports its events.

@@ -2,13 +2,15 @@
 
 import concurrent.futures
 import json
+import re
 import select
+import socket
 import time
 
 import psutil
 import pytest
 from channels import READ, ChannelCase
-from running import eventually
+from running import eventually, request
 
 MANAGE = f"{READ},workflows:manage"
 
@@ -66,17 +68,63 @@ class TestBursts(ChannelCase):
 
     def test_a_burst_of_large_socket_messages_takes_little_memory(self):
         mallory = self.user("mallory")
-        clients = [self.connect(mallory) for _ in range(100)]
+        # The gateway reads no ping of a connection whose message is waiting for its turn.
+        clients = [self.connect(mallory, ping_interval=None) for _ in range(100)]
         gateway = psutil.Process(self.cluster.pids()["gateway-1"])
         before = gateway.memory_info().rss
         edited = [json.loads("[" * 20 + "0" + "]" * 20)] * 5_900
-        request = {"id": "1", "type": "decide", "approvalId": "x/0", "decision": "approve", "edited": edited}
-        message = json.dumps(request)
+        message = json.dumps({"id": "1", "type": "decide", "approvalId": "x/0", "decision": "approve", "edited": edited})
         for client in clients:
             client.connection.send(message)
         for client in clients:
             assert client.next("1")["type"] == "error"
             assert gateway.memory_info().rss - before < 220 << 20
+
+    def test_a_client_that_does_not_read_the_end_of_a_stream_is_disconnected(self):
+        host, port = self.cluster.gateway.removeprefix("http://").split(":")
+        connection = self.cleanup.enter_context(socket.socket())
+        # These options keep the kernel's buffers small.
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2_048)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 536)
+        connection.connect((host, int(port)))
+        body = json.dumps({"agent": "clerk", "text": "a" * 125_000})
+        headers = ["Host: localhost", f"Authorization: Bearer {self.user('mallory').key}"]
+        headers += ["Content-Type: application/json", f"Content-Length: {len(body)}"]
+        connection.sendall("\r\n".join(["POST /v1/conversations/chat HTTP/1.1", *headers, "", body]).encode())
+        received = b""
+        while b"event: answer" not in received:
+            data = connection.recv(300)
+            assert data
+            received += data
+        gateway = psutil.Process(self.cluster.pids()["gateway-1"])
+
+        def is_closed():
+            return connection.getsockname() not in [each.raddr for each in gateway.net_connections()]
+
+        assert not is_closed()
+        eventually("the gateway has closed the connection", is_closed, 55)
+
+    def test_identical_streams_share_their_polls(self):
+        mallory = self.user("mallory")
+        id = mallory.start("Tagged", {"attributes": {}, "waits": True})
+        eventually("the workflow waits", lambda: mallory.get(f"/v1/workflows/{id}")["steps"])
+        client = self.connect(mallory)
+        streams = [client.follow("Workflow", workflowId=id) for _ in range(100)]
+        for stream in streams:
+            client.events(stream, until=lambda event: event["event"] == "status")
+        admin = re.search(r"admin=(\S+)", self.cluster.log("silo-1"))[1]
+
+        def count_calls():
+            counts = re.findall(r"(?m)^orchestra_transport_calls_total\S* (\S+)$", request(admin, "GET", "/metrics").body)
+            return sum(map(float, counts))
+
+        before = count_calls()
+        # A gateway repeats each poll after five seconds.
+        time.sleep(12)
+        assert count_calls() - before < len(streams)
+        mallory.call("POST", f"/v1/workflows/{id}/cancel")
+        for stream in streams:
+            assert client.events(stream)[-1]["data"]["status"] == "cancelled"
 
     def test_a_stream_cannot_keep_a_large_request(self):
         client = self.connect(self.user("mallory"))

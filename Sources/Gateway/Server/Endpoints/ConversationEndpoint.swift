@@ -78,8 +78,8 @@ struct ConversationEndpoint: Sendable {
             includesReasoning: body.reasoning ?? false)
         let conversation = try await calls.cluster.conversation(id, with: agent, isShared: body.shared ?? false)
         let stream = WorkStream<API.EncodedEvent> { emit in
-            let end = await answer(in: conversation, to: message) { emit($0.encoded) }
-            if let end { emit(end) }
+            let end = await answer(in: conversation, to: message) { await emit($0.encoded) }
+            if let end { await emit(end) }
         } write: { event, writer in
             try await writer.send(data: event.data.jsonText, named: event.name)
         } isAbandoned: {
@@ -94,7 +94,7 @@ struct ConversationEndpoint: Sendable {
     ///   sending the same message again.
     private func answer(
         in conversation: ConversationReference, to message: Message,
-        onEvent: @escaping @Sendable (ConversationEvent) -> Void
+        onEvent: @escaping @Sendable (ConversationEvent) async -> Void
     ) async -> API.EncodedEvent? {
         do {
             let (text, usage) = try await cancelWhenGracefulShutdown {

@@ -197,7 +197,7 @@ struct MCPEndpoint: Sendable {
             return response
         }
         return try WorkStream<ToolResult> { emit in
-            emit(await result(of: start, workflowID, calls))
+            await emit(result(of: start, workflowID, calls))
         } write: { result, writer in
             try await writer.send(data: answer(id, result).jsonText)
         } isAbandoned: {

@@ -13,6 +13,7 @@ import OrchestraTransport
 ///   that is still sending can read the response. It closes the rest a moment later, even if the peer has more to send.
 /// - It delays closing until all responses have left the write buffer. With a slow peer, most of a large response is
 ///   still buffered after it has been written.
+/// - It tells the writer of a body when its data has left the write buffer. See ``BodySent``.
 /// - It adds a body to the 400 response for bytes that are not HTTP.
 /// - It fails a request body that does not arrive in time. The endpoint that reads the body returns that error.
 /// - It fails a body that arrives in too many small chunks, each of which costs time on an event loop that all
@@ -26,6 +27,9 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     typealias InboundOut = HTTPRequestPart
     typealias OutboundIn = HTTPResponsePart
     typealias OutboundOut = HTTPResponsePart
+
+    /// An outbound event whose promise completes when the body parts before it have been written to the socket.
+    struct BodySent {}
 
     /// The time for which a peer may keep sending after a response with `Connection: close`.
     private static let lingerTimeout = TimeAmount.seconds(2)
@@ -62,6 +66,8 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     private var received = (chunks: 0, bytes: 0)
     private var isChunked = false
     private var hasTooManyChunks = false
+    /// Completes when the latest part of a response body has been written to the socket.
+    private var lastBodyPart: EventLoopFuture<Void>?
     /// The number of responses that have not been completely sent.
     private var unsentResponses = 0
     /// The close operation to perform after all responses have been sent.
@@ -170,7 +176,9 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
             if head.headerFields[.connection] == "close" { closesAfterResponse = true }
             context.write(data, promise: promise)
         case .body:
-            context.write(data, promise: promise)
+            let sent = promise ?? context.eventLoop.makePromise()
+            lastBodyPart = sent.futureResult
+            context.write(data, promise: sent)
         case .end:
             if isParserResponse {
                 isParserResponse = false
@@ -182,6 +190,11 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
             context.write(data, promise: sent)
             if closesAfterResponse { closeSoon(context) }
         }
+    }
+
+    func triggerUserOutboundEvent(context: ChannelHandlerContext, event: Any, promise: EventLoopPromise<Void>?) {
+        guard event is BodySent else { return context.triggerUserOutboundEvent(event, promise: promise) }
+        (lastBodyPart ?? context.eventLoop.makeSucceededVoidFuture()).cascade(to: promise)
     }
 
     private func hasSent(_ context: ChannelHandlerContext) {

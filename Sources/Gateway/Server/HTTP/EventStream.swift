@@ -29,7 +29,11 @@ struct EventWriter {
     ///   - data: A single line of text.
     ///   - name: The event's name, or `nil` for an unnamed event.
     @concurrent mutating func send(data: String, named name: String? = nil) async throws {
-        try await body.write(ByteBuffer(string: (name.map { "event: \($0)\n" } ?? "") + "data: \(data)\n\n"))
+        var buffer = ByteBuffer(string: name.map { "event: \($0)\ndata: " } ?? "data: ")
+        buffer.reserveCapacity(minimumWritableBytes: data.utf8.count + 2)
+        buffer.writeString(data)
+        buffer.writeStaticString("\n\n")
+        try await body.write(buffer)
     }
 
     /// Sends a comment that keeps the connection alive and detects a disconnected client.
@@ -38,8 +42,9 @@ struct EventWriter {
 
 /// An event stream for the updates of one long-running operation. It sends pings while the operation runs.
 struct WorkStream<Update: Sendable>: Sendable {
-    /// Runs the operation and emits its updates. It is cancelled if the client disconnects.
-    let work: @Sendable (_ emit: @escaping @Sendable (Update) -> Void) async -> Void
+    /// Runs the operation and emits its updates. It is cancelled if the client disconnects. `emit` returns when the
+    /// update has been sent.
+    let work: @Sendable (_ emit: @escaping @Sendable (Update) async -> Void) async -> Void
     let write: @Sendable @concurrent (Update, inout EventWriter) async throws -> Void
     /// Runs if the client disconnects early or its key is revoked.
     let isAbandoned: @Sendable () async -> Void
@@ -48,13 +53,14 @@ struct WorkStream<Update: Sendable>: Sendable {
     func response(_ streams: ConcurrencyLimiter, inputSize: Int, _ context: Routes.Context) throws(Problem) -> Response
     {
         try .events(streams, for: context.holder, inputSize: inputSize) { writer in
-            let (updates, continuation) = AsyncStream.makeStream(of: Update?.self)
-            async let _ = run(continuation)
+            let updates = Handover<Update?>()
+            async let _ = run(updates)
             do {
-                for await item in updates {
+                for try await item in updates.items {
+                    defer { item.markHandled() }
                     // Abort the stream, so that a partial response does not look complete.
                     if context.scope.isRevoked { throw Access.unauthorized("The API key was revoked.") }
-                    if let item { try await write(item, &writer) } else { try await writer.ping() }
+                    if let update = item.value { try await write(update, &writer) } else { try await writer.ping() }
                 }
             } catch {
                 await isAbandoned()
@@ -63,15 +69,15 @@ struct WorkStream<Update: Sendable>: Sendable {
         }
     }
 
-    private func run(_ updates: AsyncStream<Update?>.Continuation) async {
+    private func run(_ updates: Handover<Update?>) async {
         await withTaskGroup(of: Void.self) { group in
             group.addTask {
                 while !Task.isCancelled {
                     try? await Task.sleep(for: Response.pingInterval)
-                    updates.yield(nil)
+                    updates.enqueue(nil)
                 }
             }
-            await work { updates.yield($0) }
+            await work { await updates.send($0) }
             updates.finish()
             group.cancelAll()
         }
@@ -173,7 +179,7 @@ extension Response {
 /// its body is written.
 final class StreamSlot: Sendable {
     /// Each multiple of this input size counts as one more stream, which bounds the total memory of all streams.
-    private static let bytesPerSlot = 128 << 10
+    private static let bytesPerSlot = 64 << 10
 
     private let streams: ConcurrencyLimiter
     private let holder: ConcurrencyLimiter.Holder

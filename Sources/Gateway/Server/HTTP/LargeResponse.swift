@@ -48,7 +48,9 @@ extension Response {
     }
 }
 
-/// Writes a body in small chunks. A single large write would be buffered at once, and would not wait for the client.
+/// Writes a body in small chunks, and waits until each has left the process.
+///
+/// A response therefore ends, and frees its account and its ``StreamSlot``, only when none of it is buffered.
 private struct ChunkedWriter: ResponseBodyWriter {
     private static let chunkSize = 256 << 10
     /// The time in which the client must read a chunk. Otherwise it could keep its tenant's memory for ever.
@@ -67,8 +69,7 @@ private struct ChunkedWriter: ResponseBodyWriter {
             }
             defer { timeout.cancel() }
             try await base.write(chunk)
-            // The next write waits for the client only if the event loop has already handled this one.
-            try await channel.eventLoop.submit {}.get()
+            try await channel.triggerUserOutboundEvent(ConnectionHandler.BodySent())
         }
     }
 

@@ -28,6 +28,8 @@ struct ChatEndpoint: Sendable {
     static let endpoints: Set<String> = ["models", "model", "chat", "responses"]
     /// The timeout of a completion. It is long because the agent may wait for an approval.
     private static let timeout = Duration.seconds(3_600)
+    /// The size up to which the text of a streamed answer does not count toward the gateway's memory, in bytes.
+    private static let uncountedTextSize = 16 << 10
 
     /// Handles `GET /v1/models`.
     func models(_ request: Request, _ context: Routes.Context) throws -> Reply<API.ModelList> {
@@ -221,16 +223,16 @@ struct ChatEndpoint: Sendable {
     {
         try WorkStream<CompletionEvent> { emit in
             let encoder = Mutex(encoder)
-            @Sendable func send(_ update: CompletionUpdate) {
-                encoder.withLock { $0.events(for: update) }.forEach(emit)
+            @Sendable func send(_ update: CompletionUpdate) async {
+                for event in encoder.withLock({ $0.events(for: update) }) { await emit(event) }
             }
-            send(.start)
+            await send(.start)
             do {
-                send(.end(try await streamText(run) { send(.chunk($0)) }))
+                try await send(.end(streamText(run) { await send(.chunk($0)) }))
             } catch let problem as Problem {
-                send(.failure(problem))
+                await send(.failure(problem))
             } catch {
-                send(.failure(Problem(error as? OrchestraError ?? ChatEndpoint.shutdownError(run.id))))
+                await send(.failure(Problem(error as? OrchestraError ?? ChatEndpoint.shutdownError(run.id))))
             }
         } write: { event, writer in
             try await writer.send(data: event.data, named: event.name)
@@ -243,7 +245,8 @@ struct ChatEndpoint: Sendable {
     ///
     /// - Throws: The conversation's error. It also throws if the agent restarts and discards text that was already
     ///   sent, because the client would otherwise mistake that text for part of the answer.
-    private func streamText(_ run: Run, _ emit: @escaping @Sendable (ResponseChunk) -> Void) async throws -> TokenUsage
+    private func streamText(_ run: Run, _ emit: @escaping @Sendable (ResponseChunk) async -> Void) async throws
+        -> TokenUsage
     {
         let text = Mutex(AnswerText())
         return try await follow(run) { event in
@@ -252,8 +255,12 @@ struct ChatEndpoint: Sendable {
                     .outcomeUnknown, "The agent was interrupted and is generating its answer again.",
                     nextStep: "Read the complete answer from the result of the workflow \(run.id).")
             }
-            if case .reasoning(let reasoning) = event { emit(.reasoning(reasoning)) }
-            if !piece.isEmpty { emit(.text(piece)) }
+            // The stream keeps the whole text, and thousands of requests can repeat one idempotency key.
+            if text.withLock({ $0.text.utf8.count }) > ChatEndpoint.uncountedTextSize {
+                try await run.scope.blobAccount?.reserve(piece.utf8.count)
+            }
+            if case .reasoning(let reasoning) = event { await emit(.reasoning(reasoning)) }
+            if !piece.isEmpty { await emit(.text(piece)) }
         }
     }
 
