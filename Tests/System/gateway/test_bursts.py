@@ -81,14 +81,18 @@ class TestBursts(ChannelCase):
             assert gateway.memory_info().rss - before < 220 << 20
 
     def test_a_client_that_does_not_read_the_end_of_a_stream_is_disconnected(self):
+        mallory = self.user("mallory")
+        message = {"agent": "clerk", "text": "a" * 200_000, "message": "first"}
+        # A repeated message has only one event, which is also the last.
+        assert "event: answer" in mallory.call("POST", "/v1/conversations/chat", message)
         host, port = self.cluster.gateway.removeprefix("http://").split(":")
         connection = self.cleanup.enter_context(socket.socket())
         # These options keep the kernel's buffers small.
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2_048)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 536)
         connection.connect((host, int(port)))
-        body = json.dumps({"agent": "clerk", "text": "a" * 125_000})
-        headers = ["Host: localhost", f"Authorization: Bearer {self.user('mallory').key}"]
+        body = json.dumps(message)
+        headers = ["Host: localhost", f"Authorization: Bearer {mallory.key}"]
         headers += ["Content-Type: application/json", f"Content-Length: {len(body)}"]
         connection.sendall("\r\n".join(["POST /v1/conversations/chat HTTP/1.1", *headers, "", body]).encode())
         received = b""
