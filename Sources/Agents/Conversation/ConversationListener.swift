@@ -150,7 +150,7 @@ struct ConversationListener: Sendable {
 
     /// Passes streamed text on. A node waits for the receiver, because no account counts the queued text.
     private func sendStreamed(_ update: Update, to updates: Handover<Update>) async {
-        // Other clients keep polling. A test cluster moves its clock only while all readers do. See ``ListenerScope``.
+        // Only a node has a budget. In a test cluster, a reader that is not polling would stop the clock.
         guard cluster.blobMemory != nil else { return updates.enqueue(update) }
         await updates.send(update)
     }

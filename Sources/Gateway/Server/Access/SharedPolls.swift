@@ -14,7 +14,8 @@ final class SharedPolls: GrainCallHandler {
         let payload: Bytes
         let newerThan: UInt64?
         let after: GrainCallRequest.Position?
-        let caller: Caller
+        /// The caller's encoding. Two different users can have names that are equal as strings.
+        let caller: [UInt8]
 
         init(_ request: GrainCallRequest) {
             grain = request.grain
@@ -22,16 +23,21 @@ final class SharedPolls: GrainCallHandler {
             payload = request.payload
             newerThan = request.newerThan
             after = request.after
-            caller = request.caller
+            caller = Array(request.caller.recorded.utf8)
         }
     }
 
     private enum Outcome {
-        case result(Result<GrainCallReply, OrchestraError>)
+        case result(Result<GrainCallReply, OrchestraError>, sentAt: ContinuousClock.Instant)
         /// The poll that was sent has timed out or was cancelled, so one of the others must take its place.
         case abandoned
         case cancelled
     }
+
+    /// The errors with which a call ends when its time is up, which say nothing about a call with a later deadline.
+    private static let timeoutCodes: [OrchestraError.Code] = [
+        .deadlineExceeded, .unavailable, .notOwner, .outcomeUnknown,
+    ]
 
     private let next: any GrainCallHandler
     /// The calls that wait for each poll in progress, other than the one that has sent it.
@@ -47,12 +53,18 @@ final class SharedPolls: GrainCallHandler {
     func handle(_ request: GrainCallRequest) async throws(OrchestraError) -> GrainCallReply {
         guard request.isLongPoll else { return try await next.handle(request) }
         let poll = Poll(request)
-        let deadline = ContinuousClock.now + request.timeLeft
+        let start = ContinuousClock.now
+        let deadline = start + request.timeLeft
         var request = request
         while let waiter = join(poll) {
             let outcome = await withTimeout(deadline - .now) { await waiter.value(ifCancelled: .cancelled) }
             waiters.withLock { $0[poll]?[ObjectIdentifier(waiter)] = nil }
-            if case .result(let result) = outcome { return try result.get() }
+            switch outcome {
+            case .result(.success(let reply), _) where request.newerThan != nil: return reply
+            // Any other result could be outdated, such as the end of a workflow that has been reset since.
+            case .result(let result, let sentAt) where sentAt >= start: return try result.get()
+            case .result, .abandoned, .cancelled, nil: break
+            }
             if Task.isCancelled { throw OrchestraError(.unavailable, "The call to \(request.grain) was cancelled.") }
             request.timeLeft = deadline - .now
             guard request.timeLeft > .zero else {
@@ -76,13 +88,14 @@ final class SharedPolls: GrainCallHandler {
     }
 
     private func send(_ request: GrainCallRequest, as poll: Poll) async throws(OrchestraError) -> GrainCallReply {
+        let sentAt = ContinuousClock.now
         do {
             let reply = try await next.handle(request)
-            finish(poll, with: .result(.success(reply)))
+            finish(poll, with: .result(.success(reply), sentAt: sentAt))
             return reply
         } catch {
-            let isAbandoned = error.code == .deadlineExceeded || Task.isCancelled
-            finish(poll, with: isAbandoned ? .abandoned : .result(.failure(error)))
+            let isAbandoned = SharedPolls.timeoutCodes.contains(error.code) || Task.isCancelled
+            finish(poll, with: isAbandoned ? .abandoned : .result(.failure(error), sentAt: sentAt))
             throw error
         }
     }
@@ -94,7 +107,6 @@ final class SharedPolls: GrainCallHandler {
 }
 
 extension GrainCallRequest {
-    /// Whether the call asks for anything that follows a known version or event. Its reply need not be the latest
-    /// state, so it may come from a call that has started earlier.
+    /// Whether the call waits for anything that follows a known version or event.
     var isLongPoll: Bool { kind == .query && (newerThan != nil || method == GetEvents.name) }
 }

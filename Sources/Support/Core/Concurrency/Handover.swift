@@ -21,6 +21,8 @@ package struct Handover<Value: Sendable>: Sendable {
     }
 
     /// Sends a value, and waits until it has been handled or the task is cancelled.
+    ///
+    /// A cancelled task still delivers its value. After ``finish(throwing:)``, only cancellation ends the wait.
     package func send(_ value: Value) async {
         let handled = OneShot<Void>()
         continuation.yield(Item(value: value, handled: handled))

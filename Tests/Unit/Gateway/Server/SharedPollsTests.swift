@@ -68,19 +68,30 @@ import Testing
         for call in calls { call.cancel() }
     }
 
-    @Test func aRefusalIsShared() async throws {
-        let calls = try await [start(), start()]
-        silo.answer(.failure(OrchestraError(.notFound, "Deleted.")))
+    @Test func usersWithCanonicallyEquivalentNamesShareNothing() async throws {
+        let calls = try await [start(user: "jos\u{E9}"), start(user: "jose\u{301}")]
+        #expect(silo.callCount == 2)
+        for call in calls { call.cancel() }
+    }
+
+    @Test func aRefusalIsSharedOnlyWithTheCallsThatHadStartedBeforeIt() async throws {
+        let calls = try await [start(), start(), start()]
+        let refusal = OrchestraError(.notFound, "Deleted.")
+        silo.answer(.failure(refusal))
+        try await eventually("another poll is sent") { silo.callCount == 2 && polls.waiterCount == 1 }
+        silo.answer(.failure(refusal))
         for call in calls {
             #expect(await #expect(throws: OrchestraError.self) { try await call.value }?.code == .notFound)
         }
-        #expect(silo.callCount == 1)
+        #expect(silo.callCount == 2)
     }
 
-    @Test(arguments: [true, false]) func anotherPollReplacesOneThatEndsEarly(isCancelled: Bool) async throws {
+    /// The first poll fails with the code, or is cancelled if there is none.
+    @Test(arguments: [nil, OrchestraError.Code.deadlineExceeded, .unavailable])
+    func anotherPollReplacesOneThatEndsEarly(code: OrchestraError.Code?) async throws {
         let first = try await start()
         let others = try await [start(), start()]
-        if isCancelled { first.cancel() } else { silo.answer(.failure(OrchestraError(.deadlineExceeded, "Late."))) }
+        if let code { silo.answer(.failure(OrchestraError(code, "Late."))) } else { first.cancel() }
         try await eventually("another poll is sent") { silo.callCount == 2 && polls.waiterCount == 1 }
         silo.answer(.success(reply))
         for call in others { #expect(try await call.value == reply) }
