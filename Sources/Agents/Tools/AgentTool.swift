@@ -185,6 +185,12 @@ extension AgentTool {
     /// The arguments of a call to an agent that is used as a tool.
     struct SubagentArguments: Codable, Sendable {
         var input: String
+
+        /// Parses the arguments strictly, so that middleware and approvers cannot read another input in them.
+        init(parsing text: String) throws(OrchestraError) {
+            _ = try JSONValue(toolArguments: text)
+            self = try MessageCoding.decode(SubagentArguments.self, from: Bytes(text.utf8))
+        }
     }
 
     private struct HandoffArguments: Codable, Sendable {}

@@ -129,7 +129,7 @@ struct ToolCallRun {
 
     /// Calls another agent as a tool. That agent answers in a separate conversation.
     private mutating func ask(_ agent: String, limits: AgentLimits?) async throws -> ToolResult {
-        let arguments = try MessageCoding.decode(AgentTool.SubagentArguments.self, from: Bytes(call.arguments.utf8))
+        let arguments = try AgentTool.SubagentArguments(parsing: call.arguments)
         let child = SubagentCall(
             agent: agent, request: AgentRequest(arguments.input, limits: limits),
             origin: (conversation.origin ?? Origin()).child())

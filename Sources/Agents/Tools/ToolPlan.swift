@@ -81,7 +81,7 @@ extension AgentRunner {
     ) throws(OrchestraError) -> ToolPlan.Action {
         switch tool.kind {
         case .subagent(let name):
-            _ = try MessageCoding.decode(AgentTool.SubagentArguments.self, from: Bytes(arguments.utf8))
+            _ = try AgentTool.SubagentArguments(parsing: arguments)
             return .callSubagent(name: name, limits: nil)
         case .handoff(let target):
             _ = try JSONValue(toolArguments: arguments)

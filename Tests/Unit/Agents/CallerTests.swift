@@ -72,6 +72,13 @@ import Testing
         }
     }
 
+    @Test func anAgentThatIsUsedAsAToolRefusesAmbiguousArguments() async throws {
+        let cluster = try await makeCluster()
+        let ada = try cluster.client(as: Caller(tenant: "acme", user: "ada"))
+        let answer = try await ada.askTeller(#"ask_assistant {"input":"whoAmI","input":"Hello."}"#).result()
+        #expect(answer.contains("is given twice"))
+    }
+
     @Test func childrenAndTasksInheritTheCaller() async throws {
         let cluster = try await makeCluster()
         #expect(try await cluster.user("ada").start(Parent()).result() == "acme/ada, acme/ada")
