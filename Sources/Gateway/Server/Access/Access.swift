@@ -119,8 +119,8 @@ package final class Access: Sendable {
     /// Returns whether a principal's API key was revoked after the principal was authenticated.
     func hasRevoked(_ principal: Principal) -> Bool {
         guard let id = principal.caller.keyID, case .known(let keys) = keys.withLock({ $0 }) else { return false }
-        // The cluster also deletes expired keys, and expiry does not count as revocation.
-        return keys[id] == nil && !principal.hasExpired
+        // The cluster deletes an expired key only after all its responses have ended.
+        return keys[id] == nil
     }
 
     static func unauthorized(

@@ -57,6 +57,9 @@ package struct AccessKeys: BuiltInGrain, Codable {
     /// The grain key of the only instance.
     package static let key = IsKeyActive.grainKey
     private static let maximumCount = 10_000
+    /// The minimum time for which an expired key is kept. A response can continue for an hour after its key has
+    /// expired, and a gateway treats a missing key as revoked.
+    private static let expiredKeyRetention = Duration.seconds(2 * 3_600)
 
     package private(set) var keys: [AccessKey] = []
 
@@ -86,7 +89,7 @@ package struct AccessKeys: BuiltInGrain, Codable {
 
     package static let handlers = Handlers<Self> {
         Command(Add.self) { keys, add, turn in
-            keys.keys.removeAll { $0.expiresAt.map { $0 < turn.now } ?? false }
+            keys.keys.removeAll { $0.expiresAt.map { $0.advanced(by: expiredKeyRetention) < turn.now } ?? false }
             guard keys.keys.count < maximumCount else {
                 throw OrchestraError(
                     .tooLarge, "The cluster has reached the limit of \(maximumCount) API keys.",
