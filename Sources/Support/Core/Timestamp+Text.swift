@@ -4,21 +4,20 @@ extension Timestamp {
     /// Returns `nil` if the text is invalid or the time is outside the years 0000 to 9999 in UTC. Fractions of a
     /// millisecond are discarded.
     public init?(rfc3339 text: String) {
-        let pattern = /(\d{4})-(\d\d)-(\d\d)[Tt](\d\d):(\d\d):(\d\d)(?:\.(\d{1,9}))?(?:[Zz]|([+-])(\d\d):(\d\d))/
-        guard let parts = text.wholeMatch(of: pattern)?.output,
-            let year = Int64(parts.1), let month = Int64(parts.2), let day = Int64(parts.3), let hour = Int64(parts.4),
-            let minute = Int64(parts.5), let second = Int64(parts.6), (1...12).contains(month), hour < 24, minute < 60,
-            second <= 60
+        // Every decoded time passes through here, and a regular expression would be compiled for each of them.
+        var scanner = TimeScanner(text)
+        guard let year = scanner.number(digitCount: 4), scanner.skip("-"),
+            let month = scanner.number(digitCount: 2), scanner.skip("-"),
+            let day = scanner.number(digitCount: 2), scanner.skip("T") || scanner.skip("t"),
+            let hour = scanner.number(digitCount: 2), scanner.skip(":"),
+            let minute = scanner.number(digitCount: 2), scanner.skip(":"),
+            let second = scanner.number(digitCount: 2),
+            let fraction = scanner.milliseconds(), let offset = scanner.offsetInMinutes(), scanner.isAtEnd,
+            (1...12).contains(month), hour < 24, minute < 60, second <= 60
         else { return nil }
         let days = Timestamp.days(year: year, month: month, day: day)
         // Reject days that the month does not have, which would otherwise roll over into the next month.
         guard Timestamp.civil(daysSinceEpoch: days) == (year, month, day) else { return nil }
-        let fraction = Int64((String(parts.7 ?? "") + "000").prefix(3)) ?? 0
-        var offset: Int64 = 0
-        if let hours = parts.9.flatMap({ Int64($0) }), let minutes = parts.10.flatMap({ Int64($0) }) {
-            guard hours < 24, minutes < 60 else { return nil }
-            offset = (hours * 60 + minutes) * (parts.8 == "-" ? -1 : 1)
-        }
         let minutes = (days * 24 + hour) * 60 + minute - offset
         self.init(millisecondsSinceEpoch: (minutes * 60 + second) * 1_000 + fraction)
         // An offset can move the first or the last day into a year that RFC 3339 cannot express in UTC.
