@@ -4,6 +4,8 @@ import OrchestraCore
 struct ResponseHeadParser {
     /// The maximum size of a head, in bytes.
     static let maximumSize = 256 << 10
+    /// The maximum number of headers. An empty one takes many times more memory than bytes.
+    static let maximumCount = 1_000
 
     enum Directive {
         case more
@@ -31,6 +33,7 @@ struct ResponseHeadParser {
         }
         let content = text.prefix { !$0.isNewline }
         guard content.isEmpty else {
+            guard head.headers.count < ResponseHeadParser.maximumCount else { return .tooLarge }
             if let colon = content.firstIndex(of: ":") {
                 head.headers.append(
                     (name: String(content[..<colon]), value: content[content.index(after: colon)...].trimmed))

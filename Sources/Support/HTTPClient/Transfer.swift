@@ -238,7 +238,9 @@ final class Transfer: @unchecked Sendable {
         case .head(let head): receiver.receive(head: head)
         case .tooLarge:
             abortError = HTTPError(
-                .tooLarge, "the response headers are larger than \(ResponseHeadParser.maximumSize) bytes")
+                .tooLarge,
+                "the response headers are larger than \(ResponseHeadParser.maximumSize) bytes, or there are more than "
+                    + "\(ResponseHeadParser.maximumCount) of them")
             return 0
         }
         return line.count

@@ -155,6 +155,7 @@ import Testing
             case "/cut": connection.send("HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nhalf")
             case "/empty": break
             case "/large": connection.respond(200, String(repeating: "x", count: 5000))
+            case "/headers": connection.send("HTTP/1.1 200 OK\r\n" + String(repeating: "a:\r\n", count: 2_000) + "\r\n")
             case "/slow":
                 connection.awaitClose()
             default: connection.respond(404)
@@ -167,6 +168,7 @@ import Testing
         #expect(await failure(client, HTTPRequest(url: server.url + "/empty"))?.curlCode == 52)
         #expect(await failure(client, HTTPRequest(url: server.url + "/empty"))?.kind == .emptyReply)
         #expect(await failure(client, HTTPRequest(url: server.url + "/large"))?.kind == .tooLarge)
+        #expect(await failure(client, HTTPRequest(url: server.url + "/headers"))?.kind == .tooLarge)
         let slow = await failure(client, HTTPRequest(url: server.url + "/slow", timeout: .seconds(1)))
         #expect(slow?.kind == .timedOut)
         #expect(slow?.isRetriable == true)
