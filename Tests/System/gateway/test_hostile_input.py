@@ -8,6 +8,7 @@ import re
 import select
 import socket
 import threading
+import time
 
 import psutil
 import pytest
@@ -203,6 +204,33 @@ class TestEndlessHandshake(ChannelCase):
         # A worker that has ended the connection has made it readable.
         assert not select.select([connection], [], [], 0)[0], "The other tenant has waited for the hostile attempt."
         mallory.delivery(subscription, lambda delivery: re.search("(?i)timeout|timed out", delivery["lastError"] or ""))
+
+
+@pytest.mark.long
+@pytest.mark.cluster(shared=False)
+class TestWebhookBurst(ChannelCase):
+    @pytest.fixture
+    def listener(self):
+        with socket.create_server(("127.0.0.1", 0), backlog=1_024) as listener:
+            yield listener
+
+    @pytest.fixture
+    def cluster_options(self, channel_options, listener):
+        hosts = {"webhooks.internal.hosts": f"127.0.0.1:{listener.getsockname()[1]}"}
+        return channel_options | {"settings": channel_options["settings"] | hosts}
+
+    def test_a_burst_of_webhooks_delays_no_other_tenant(self, listener):
+        for name in range(16):
+            for path in range(20):
+                self.user(f"user-{name}").subscribe("news", url=f"http://127.0.0.1:{listener.getsockname()[1]}/{path}")
+        self.user("mallory").start("announce", {"topic": "news", "count": 16, "everyone": True})
+
+        ada = self.user("ada", tenant="other")
+        end = time.monotonic() + 60
+        while (start := time.monotonic()) < end:
+            assert "event: answer" in ada.call("POST", "/v1/conversations/chat", {"agent": "clerk", "text": "Hi."})
+            assert time.monotonic() - start < 10
+        assert select.select([listener], [], [], 0)[0], "No webhook was sent."
 
 
 @pytest.mark.long

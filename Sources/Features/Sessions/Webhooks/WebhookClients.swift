@@ -18,9 +18,6 @@ final class WebhookClients: Sendable {
         var idleTenants: [Tenant] = []
     }
 
-    /// The number of attempts of one tenant that a worker makes at a time. Further attempts fail and are retried.
-    static let maximumRequestsPerTenant = 1_024
-
     private let maximumIdleClients: Int
     private let state = Mutex(State())
 
@@ -45,7 +42,7 @@ final class WebhookClients: Sendable {
 
     private func acquireClient(of tenant: Tenant) -> HTTPClient {
         state.withLock { state in
-            let configuration = HTTPClient.Configuration(maximumConcurrentRequests: Self.maximumRequestsPerTenant)
+            let configuration = HTTPClient.Configuration(maximumConcurrentRequests: WebhookSender.concurrency)
             var entry = state.entries[tenant] ?? Entry(client: HTTPClient(configuration))
             entry.requestCount += 1
             state.entries[tenant] = entry

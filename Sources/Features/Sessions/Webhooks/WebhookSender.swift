@@ -18,6 +18,9 @@ package struct WebhookSender: Sendable {
         case stopped(reason: String)
     }
 
+    /// The number of attempts that a worker makes at a time. An attempt mostly waits, but each one polls its silo, and
+    /// one notification can cause thousands of them.
+    static let concurrency = 512
     private static let requestTimeout = Duration.seconds(15)
 
     /// The activity as workflows refer to it. It sends nothing. Workers replace it with the ``activity`` of a sender
@@ -38,8 +41,7 @@ package struct WebhookSender: Sendable {
     private static func makeActivity(
         _ run: @escaping @Sendable (WebhookDelivery, ActivityContext) async throws -> Outcome
     ) -> Activity<WebhookDelivery, Outcome> {
-        // An attempt mostly waits, so hundreds of slow receivers fit before attempts have to queue.
-        Activity("orchestra.webhook", concurrency: 4_096, run: run)
+        Activity("orchestra.webhook", concurrency: concurrency, run: run)
     }
 
     @Sendable private func attempt(_ delivery: WebhookDelivery, _ context: ActivityContext) async throws -> Outcome {
