@@ -327,12 +327,17 @@ struct EventMerger {
         }
     }
 
+    /// The maximum total size of the chunks that wait for earlier entries, in bytes. They count toward no budget.
+    private static let maximumBufferedSize = 32 << 10
+
     /// The index of the next transcript entry.
     private var next: Int
     /// The part of that entry that has been streamed so far.
     private var streamed: Streamed?
     /// Chunks that arrived before the transcript entries that precede them.
     private var buffered: [TokenStream.Chunk] = []
+    /// The index of the last entry whose chunks did not fit into the buffer. Its text arrives with the transcript.
+    private var lastSkippedEntry = -1
 
     private let includesReasoning: Bool
 
@@ -344,10 +349,10 @@ struct EventMerger {
     /// Returns the events for a streamed chunk, which continues the current attempt or starts a new one.
     mutating func apply(_ chunk: TokenStream.Chunk) -> [ConversationEvent] {
         // Ignore a late chunk of an entry that was already read from the transcript.
-        guard chunk.entryIndex >= next else { return [] }
+        guard chunk.entryIndex >= next, chunk.entryIndex > lastSkippedEntry else { return [] }
         guard includesReasoning || !chunk.text.isEmpty || chunk.calls != nil else { return [] }
         guard chunk.entryIndex == next else {
-            buffered.append(chunk)
+            buffer(chunk)
             return []
         }
         var events: [ConversationEvent] = []
@@ -361,6 +366,13 @@ struct EventMerger {
         known.append(chunk)
         streamed = known
         return events
+    }
+
+    private mutating func buffer(_ chunk: TokenStream.Chunk) {
+        buffered.append(chunk)
+        guard buffered.reduce(0, { $0 + $1.contentSize }) > EventMerger.maximumBufferedSize else { return }
+        buffered = []
+        lastSkippedEntry = chunk.entryIndex
     }
 
     /// Returns the events for the next transcript entry and for any buffered chunks that follow it.
@@ -399,5 +411,13 @@ struct EventMerger {
         if !rest.text.isEmpty { events.append(.text(rest.text)) }
         if !hasSentCalls, !message.toolCalls.isEmpty { events.append(.calling(message.toolCalls)) }
         return events + [.message(message)]
+    }
+}
+
+extension TokenStream.Chunk {
+    /// The approximate memory of the chunk, in bytes.
+    fileprivate var contentSize: Int {
+        let argumentSize = (calls ?? []).reduce(0) { $0 + $1.arguments.utf8.count }
+        return MemoryLayout<Self>.stride + text.utf8.count + reasoning.utf8.count + argumentSize
     }
 }

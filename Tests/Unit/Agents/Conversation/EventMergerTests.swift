@@ -26,6 +26,17 @@ import Testing
         #expect(merger.apply(chunk("Next", entryIndex: 2)) == [.text("Next")])
     }
 
+    @Test func leavesALargeEarlyResponseToTheTranscript() {
+        var merger = EventMerger(next: 0)
+        let start = String(repeating: "a", count: 100_000)
+        #expect(merger.apply(chunk(start, entryIndex: 1)).isEmpty)
+        #expect(merger.apply(entry(.user("hello"))).count == 1)
+        #expect(merger.apply(chunk("b", entryIndex: 1)).isEmpty, "The text would have a gap.")
+        let answer = ChatMessage.assistant(start + "b")
+        #expect(merger.apply(entry(answer)) == [.text(start + "b"), .message(answer)])
+        #expect(merger.apply(chunk("Next", entryIndex: 2)) == [.text("Next")])
+    }
+
     /// A chunk can arrive before the transcript entries that precede it.
     @Test func buffersChunksUntilEarlierEntriesArrive() {
         var merger = EventMerger(next: 0)
