@@ -84,7 +84,7 @@ struct ConversationEndpoint: Sendable {
             try await writer.send(data: event.data.jsonText, named: event.name)
         } isAbandoned: {
         }
-        let inputSize = message.text.utf8.count + stored.totalSize
+        let inputSize = message.text.utf8.count + stored.totalSize + StreamSlot.listenerSize
         return EventReply(base: try stream.response(streams, inputSize: inputSize, context))
     }
 

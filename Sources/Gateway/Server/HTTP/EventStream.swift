@@ -178,6 +178,10 @@ extension Response {
 /// A reservation against a port's stream limit. It is released in `deinit`, because a response may be dropped before
 /// its body is written.
 final class StreamSlot: Sendable {
+    /// The size that a stream which follows a conversation adds to its input, in bytes. It covers the tasks of the
+    /// stream's polls.
+    static let listenerSize = 2 * bytesPerSlot
+
     /// Each multiple of this input size counts as one more stream, which bounds the total memory of all streams.
     private static let bytesPerSlot = 64 << 10
 

@@ -238,7 +238,7 @@ struct ChatEndpoint: Sendable {
             try await writer.send(data: event.data, named: event.name)
         } isAbandoned: {
             await abandon(run)
-        }.response(streams, inputSize: run.request.size, context)
+        }.response(streams, inputSize: run.request.size + StreamSlot.listenerSize, context)
     }
 
     /// Runs the conversation and passes each piece of text to `emit`.

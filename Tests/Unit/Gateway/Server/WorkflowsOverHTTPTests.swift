@@ -193,6 +193,16 @@ import Testing
         }
     }
 
+    @Test func aStreamedAnswerCountsAsSeveralStreams() async throws {
+        var limits = GatewayLimits()
+        limits.maximumStreams = 2
+        let model = ScriptedModel { _ in "Hello." }
+        try await withDesk([Agent("desk", instructions: "desk")], model: model, limits: limits) { _, port in
+            let refused = try await post(port, "/v1/conversations/chat", #"{"agent":"desk","text":"Hi."}"#)
+            #expect(refused.status == 503)
+        }
+    }
+
     @Test func disconnectReleasesStreamSlotAndCancelsWorkflow() async throws {
         let model = ScriptedModel { _ in
             try await Task.sleep(for: .seconds(30))
