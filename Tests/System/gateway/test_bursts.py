@@ -73,7 +73,8 @@ class TestBursts(ChannelCase):
         gateway = psutil.Process(self.cluster.pids()["gateway-1"])
         before = gateway.memory_info().rss
         edited = [json.loads("[" * 20 + "0" + "]" * 20)] * 5_900
-        message = json.dumps({"id": "1", "type": "decide", "approvalId": "x/0", "decision": "approve", "edited": edited})
+        decision = {"id": "1", "type": "decide", "approvalId": "x/0", "decision": "approve", "edited": edited}
+        message = json.dumps(decision)
         for client in clients:
             client.connection.send(message)
         for client in clients:
@@ -119,7 +120,8 @@ class TestBursts(ChannelCase):
         admin = re.search(r"admin=(\S+)", self.cluster.log("silo-1"))[1]
 
         def count_calls():
-            counts = re.findall(r"(?m)^orchestra_transport_calls_total\S* (\S+)$", request(admin, "GET", "/metrics").body)
+            metrics = request(admin, "GET", "/metrics").body
+            counts = re.findall(r"(?m)^orchestra_transport_calls_total\S* (\S+)$", metrics)
             return sum(map(float, counts))
 
         before = count_calls()

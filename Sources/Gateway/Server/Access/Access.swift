@@ -20,8 +20,6 @@ package final class Access: Sendable {
     private let isOpenToProxies: Bool
     /// The external token issuer, or `nil` if only API keys are accepted.
     let issuer: TokenIssuer?
-    /// Paces the reads of streams, which no rate limit covers. One commit can make thousands of them read at once.
-    let streamReads = TenantQueues(concurrency: 16)
     private let rate: RateLimit?
     private let keys = Mutex(Keys.unknown)
 

@@ -10,9 +10,6 @@ final class RequestScope: Sendable {
     /// The scope of a request that has no credential. Its calls do not reach the cluster.
     static let publicRequest = RequestScope(.publicRequest, access: .unrestricted, system: .unconnected)
 
-    /// The time after which a read that has not returned lets the next one start.
-    private static let maximumTurn = Duration.seconds(1)
-
     let principal: Principal
     /// Counts the blobs that the request loads, until the scope is released.
     let blobAccount: BlobMemoryBudget.Account?
@@ -82,24 +79,10 @@ final class RequestScope: Sendable {
             nextStep: "Ask for less at a time, or use the command line, which has no such limit.")
     }
 
-    /// Makes a call. Without a timeout, the scope belongs to a stream or an extension, whose reads take turns.
-    private func send(_ request: GrainCallRequest) async throws(OrchestraError) -> GrainCallReply {
-        guard timeout == nil, request.isLikelyBriefRead else { return try await system.handler.handle(request) }
-        let turn = OneShot<Bool>()
-        // Returning from this method cancels the child task, which ends the turn.
-        async let _ = takeTurn(announcingTo: turn)
-        guard await turn.value(ifCancelled: false) else {
-            throw OrchestraError(.unavailable, "The call to \(request.grain) was cancelled.")
-        }
-        return try await system.handler.handle(request)
-    }
-
-    private func takeTurn(announcingTo turn: OneShot<Bool>) async throws {
-        try await access.streamReads.run(for: principal.caller.homeTenant, user: principal.caller.ownerID) {
-            turn.resolve(true)
-            // A read that waits for a change or for an unavailable silo must not hold up the others for long.
-            try await Task.sleep(for: RequestScope.maximumTurn)
-        }
+    private func handler(for request: GrainCallRequest) -> any GrainCallHandler {
+        // Only streams and extensions have no timeout. The limits on requests do not cover their reads.
+        guard timeout == nil, !request.isLongPoll else { return system.handler }
+        return PacedReads(next: system.handler)
     }
 
     private struct ScopedCalls: GrainCallHandler {
@@ -108,19 +91,11 @@ final class RequestScope: Sendable {
         func handle(_ request: GrainCallRequest) async throws(OrchestraError) -> GrainCallReply {
             try scope.checkCredential()
             try scope.checkDeadline()
-            let reply = try await scope.send(request)
+            let reply = try await scope.handler(for: request).handle(request)
             // A long poll must not return data from after the revocation. A command has already taken effect.
             if request.kind != .command { try scope.checkCredential() }
             return reply
         }
-    }
-}
-
-extension GrainCallRequest {
-    /// Whether the call is a query that normally returns at once. The gateway gives the queries that wait for a change
-    /// a longer timeout than the default of 10 seconds.
-    fileprivate var isLikelyBriefRead: Bool {
-        kind == .query && !isLongPoll && (method == ReadElements.name || timeLeft <= .seconds(10))
     }
 }
 
