@@ -198,7 +198,8 @@ import Testing
         limits.maximumStreams = 2
         let model = ScriptedModel { _ in "Hello." }
         try await withDesk([Agent("desk", instructions: "desk")], model: model, limits: limits) { _, port in
-            let refused = try await post(port, "/v1/conversations/chat", #"{"agent":"desk","text":"Hi."}"#)
+            let refused = try await post(
+                port: port, path: "/v1/conversations/chat", body: #"{"agent":"desk","text":"Hi."}"#)
             #expect(refused.status == 503)
         }
     }
