@@ -260,8 +260,14 @@ class TestExpensiveRequests(ChannelCase):
         mallory, ada = self.user("mallory"), self.user("ada", tenant="other")
         count = 6 * os.cpu_count()
         body = {"texts": ["*a* " * 8_000] * 8}
+
+        def count_handled():
+            # A large response is encoded on its tenant's threads, so it can arrive long after its request was handled.
+            return len(re.findall(r"action=markdown .*status=200", self.cluster.log("gateway-1")))
+
         with concurrent.futures.ThreadPoolExecutor(count) as pool:
             requests = [pool.submit(mallory.call, "POST", "/v1/markdown", body) for _ in range(count)]
-            concurrent.futures.wait(requests, return_when=concurrent.futures.FIRST_COMPLETED)
+            eventually("the first request has been handled", count_handled)
             assert "event: answer" in ada.call("POST", "/v1/conversations/chat", {"agent": "clerk", "text": "Hi."})
-            assert sum(request.done() for request in requests) < count * 3 / 4, "The other tenant has had to wait."
+            assert count_handled() < count * 3 / 4, "The other tenant has had to wait."
+        assert all(len(request.result()["documents"]) == 8 for request in requests)
