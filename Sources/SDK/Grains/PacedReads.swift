@@ -23,9 +23,7 @@ package struct PacedReads: GrainCallHandler {
         let turn = OneShot<Bool>()
         // Returning from this method cancels the child task, which ends the turn.
         async let _ = takeTurn(for: tenant, user: request.caller.ownerID, announcingTo: turn)
-        guard await turn.value(ifCancelled: false) else {
-            throw OrchestraError(.unavailable, "The call to \(request.grain) was cancelled.")
-        }
+        guard await turn.value(ifCancelled: false) else { throw request.cancellationError }
         return try await next.handle(request)
     }
 

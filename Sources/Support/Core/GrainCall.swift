@@ -82,6 +82,13 @@ public struct GrainCallRequest: Sendable, Hashable {
     }
 }
 
+extension GrainCallRequest {
+    /// The error for a call whose task was cancelled before a reply arrived.
+    package var cancellationError: OrchestraError {
+        OrchestraError(.unavailable, "The call to \(grain) was cancelled.")
+    }
+}
+
 /// The response to a ``GrainCallRequest``.
 public struct GrainCallReply: Sendable, Hashable {
     /// The version of the state from which the reply was computed.

@@ -65,7 +65,7 @@ final class SharedPolls: GrainCallHandler {
             case .result(let result, let sentAt) where sentAt >= start: return try result.get()
             case .result, .abandoned, .cancelled, nil: break
             }
-            if Task.isCancelled { throw OrchestraError(.unavailable, "The call to \(request.grain) was cancelled.") }
+            if Task.isCancelled { throw request.cancellationError }
             request.timeLeft = deadline - .now
             guard request.timeLeft > .zero else {
                 throw OrchestraError(.deadlineExceeded, "\(request.grain) did not change before the call's deadline.")

@@ -34,7 +34,7 @@ extension GrainCallRequest {
         do throws(OrchestraError) {
             return try await retry(
                 Backoff(minimum: .milliseconds(20), maximum: .milliseconds(320)),
-                ifCancelled: unknown ?? OrchestraError(.unavailable, "The call to \(grain) was cancelled.")
+                ifCancelled: unknown ?? cancellationError
             ) { () async throws(OrchestraError) -> GrainCallReply in
                 var next = request
                 let attemptTimeout = max(GrainCallRequest.queryAttemptTimeout, poll?.minimumInterval ?? .zero)
