@@ -330,13 +330,13 @@ class ChannelCase(ClusterCase):
         address = urllib.parse.urlsplit(self.cluster.gateway)
         return self.cleanup.enter_context(socket.create_connection((address.hostname, address.port), 30))
 
-    def begin_request(self, user, line, body=None, **headers):
+    def begin_request(self, user, line, body=None, *, connection=None, **headers):
         """Sends the head of a request and its JSON body, if it has one. Returns the connection without waiting."""
         headers = {"Host": "localhost", "Authorization": f"Bearer {user.key}", **headers}
         if body is not None:
             headers |= {"Content-Type": "application/json", "Content-Length": len(body.encode())}
         lines = [f"{line} HTTP/1.1", *(f"{name.replace('_', '-')}: {value}" for name, value in headers.items())]
-        connection = self.connect_tcp()
+        connection = connection or self.connect_tcp()
         connection.sendall("\r\n".join([*lines, "", body or ""]).encode())
         return connection
 

@@ -92,10 +92,7 @@ class TestBursts(ChannelCase):
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2_048)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 536)
         connection.connect((host, int(port)))
-        body = json.dumps(message)
-        headers = ["Host: localhost", f"Authorization: Bearer {mallory.key}"]
-        headers += ["Content-Type: application/json", f"Content-Length: {len(body)}"]
-        connection.sendall("\r\n".join(["POST /v1/conversations/chat HTTP/1.1", *headers, "", body]).encode())
+        self.begin_request(mallory, "POST /v1/conversations/chat", json.dumps(message), connection=connection)
         received = b""
         while b"event: answer" not in received:
             data = connection.recv(300)

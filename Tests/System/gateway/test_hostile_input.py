@@ -222,8 +222,8 @@ class TestWebhookBurst(ChannelCase):
     def test_a_burst_of_webhooks_delays_no_other_tenant(self, listener):
         for name in range(16):
             for path in range(20):
-                self.user(f"user-{name}").subscribe("news", url=f"http://127.0.0.1:{listener.getsockname()[1]}/{path}")
-        self.user("mallory").start("announce", {"topic": "news", "count": 16, "everyone": True})
+                self.user(f"user-{name}").subscribe("sale", url=f"http://127.0.0.1:{listener.getsockname()[1]}/{path}")
+        self.user("mallory").start("announce", {"topic": "sale", "count": 16, "everyone": True})
 
         ada = self.user("ada", tenant="other")
         end = time.monotonic() + 60
