@@ -110,7 +110,7 @@ final class PoolMember: Sendable {
         defer { configuration.leases?.end(ticket) }
         do throws(TaskAbandoned) {
             let output: TaskRunner.Output?
-            switch try await runner.decide(ticket) {
+            switch try await decide(ticket) {
             case .skip: output = nil
             case .postpone(let task): output = runner.postpone(task)
             case .run(let task): output = try await run(task, ticket)
@@ -129,6 +129,23 @@ final class PoolMember: Sendable {
         } catch {
             finish(ticket, isDone: false)
         }
+    }
+
+    /// The time after which a task no longer counts as starting. An unavailable silo therefore slows the starts of a
+    /// tenant down, but does not stop them.
+    private static let maximumStartTime = Duration.seconds(1)
+
+    /// Decides what to do with a record, and then lets the next task of its tenant start. See ``TenantLoads``.
+    private func decide(_ ticket: TaskBoard.Ticket) async throws(TaskAbandoned) -> TaskRunner.Decision {
+        guard ticket.tenant != .none else { return try await runner.decide(ticket) }
+        // Returning from this method cancels the child task, which ends the start early.
+        async let _ = endStartAtTimeoutOrCancellation(ticket)
+        return try await runner.decide(ticket)
+    }
+
+    private func endStartAtTimeoutOrCancellation(_ ticket: TaskBoard.Ticket) async throws {
+        defer { dispatcher.update { $0.endStart(of: ticket) } }
+        try await Task.sleep(for: PoolMember.maximumStartTime)
     }
 
     private func run(_ task: AgentTask, _ ticket: TaskBoard.Ticket) async throws(TaskAbandoned) -> TaskRunner.Output {

@@ -18,7 +18,7 @@ package import OrchestraRecords
 /// A rebalance often revokes a partition and then assigns it to the same worker. A task that is still running is not
 /// started again. Its redelivered record finishes when the existing run does.
 package struct TaskBoard: Sendable {
-    /// The limits at which the worker pauses reading.
+    /// The limits at which the worker stops reading or starting tasks.
     package struct Limits: Sendable, Hashable {
         /// The maximum number of records from a partition's low-water mark onward. The default is 1,000,000.
         package var window: Int
@@ -27,8 +27,14 @@ package struct TaskBoard: Sendable {
         package var waitingRecords: Int
         /// The maximum size of all queued records and their decoded tasks, in bytes. The default is 128 MiB.
         package var waitingBytes: Int
+        /// The number of starting tasks that the agents of one tenant share. The default is 16. See ``TenantLoads``.
+        package var tenantStarts: Int
 
-        package init(window: Int = 1_000_000, waitingRecords: Int = 200_000, waitingBytes: Int = 128 << 20) {
+        package init(
+            window: Int = 1_000_000, waitingRecords: Int = 200_000, waitingBytes: Int = 128 << 20,
+            tenantStarts: Int = 16
+        ) {
+            self.tenantStarts = max(tenantStarts, 1)
             self.window = max(window, 1)
             self.waitingRecords = max(waitingRecords, 1)
             self.waitingBytes = max(waitingBytes, 1)
@@ -45,6 +51,8 @@ package struct TaskBoard: Sendable {
         package let mayBeRedelivery: Bool
         /// The number of the partition assignment in which the record was read.
         let assignment: Int
+        /// The size of the task's input in bytes, even if the input was dropped.
+        fileprivate let inputSize: Int
         /// The name of the task's agent, or `nil` if this worker does not have it or postpones the task.
         fileprivate(set) var agent: String?
         /// Whether the worker postpones the task instead of running it.
@@ -54,7 +62,7 @@ package struct TaskBoard: Sendable {
         /// The generation of the agent's ``AdaptiveLimit`` when the record was dequeued.
         fileprivate var generation = 0
 
-        fileprivate var tenant: Tenant { Tenant(owning: task?.workflowId ?? "") }
+        var tenant: Tenant { Tenant(owning: task?.workflowId ?? "") }
         /// Only a workflow publishes a task again. Work without a tenant is trusted, and suspects are few.
         fileprivate var canBePostponed: Bool { !isPostponed && task?.workflow != nil && tenant != .none && !isSuspect }
         fileprivate var crashes: Int32 { task?.crashes ?? 0 }
@@ -114,9 +122,11 @@ package struct TaskBoard: Sendable {
         /// tenants.
         private var tenantLimit: Int { limit.current < 4 ? limit.current : limit.current - max(limit.current / 8, 1) }
 
-        /// Removes the next ticket whose tenant has not reached its limit.
-        fileprivate mutating func popFirst() -> Ticket? {
-            queue.popFirst { [activeByTenant, tenantLimit] in activeByTenant[$0, default: 0] < tenantLimit }
+        /// Removes the next ticket whose tenant is admitted and has not reached its limit.
+        fileprivate mutating func popFirst(where isAdmitted: (Tenant) -> Bool) -> Ticket? {
+            queue.popFirst { [activeByTenant, tenantLimit] in
+                activeByTenant[$0, default: 0] < tenantLimit && isAdmitted($0)
+            }
         }
 
         /// Records that a ticket has taken a slot, with a `change` of 1, or has freed it, with -1.
@@ -162,6 +172,7 @@ package struct TaskBoard: Sendable {
     /// worker does not have.
     private(set) var agentStates: [String?: AgentState]
     private var quarantine = Quarantine<Ticket>()
+    private var tenantLoads: TenantLoads
     private var assignment = 0
     /// Whether a suspect is making its last attempt, during which no other task starts.
     private var isHoldingTasks = false
@@ -180,6 +191,10 @@ package struct TaskBoard: Sendable {
     /// - Parameter agents: The maximum number of concurrent tasks of each agent, by name.
     package init(limits: Limits, agents: [String: Int] = [:]) {
         self.limits = limits
+        // A tenant can fill the slots of any one agent with small tasks, but not those of several agents.
+        tenantLoads = TenantLoads(
+            sharedStarts: limits.tenantStarts,
+            maximumWeight: max(agents.values.max() ?? 0, AgentWorkerConfiguration.defaultConcurrency))
         agentStates = [nil: AgentState(limit: AdaptiveLimit(maximum: TaskBoard.otherSlots))]
         for (agent, concurrency) in agents {
             agentStates[agent] = AgentState(limit: AdaptiveLimit(maximum: concurrency))
@@ -242,6 +257,7 @@ package struct TaskBoard: Sendable {
         if running[place]?[record.offset] != nil { return }
         var ticket = Ticket(
             record: record, task: task, mayBeRedelivery: record.offset < firstEnd, assignment: assignment,
+            inputSize: task?.input.utf8.count ?? 0,
             agent: task.flatMap { agentStates[$0.agent] == nil ? nil : $0.agent })
         if ticket.canBePostponed, exceedsTenantsShare(ticket) {
             ticket.postpone()
@@ -316,8 +332,11 @@ package struct TaskBoard: Sendable {
     ///   this worker.
     package mutating func dequeue(for agent: String? = nil) -> Ticket? {
         guard !isHoldingTasks, agentStates[agent]?.hasFreeSlot == true,
-            var ticket = quarantine.start(where: { $0.agent == agent }) ?? agentStates[agent]?.popFirst()
+            var ticket = quarantine.start(where: { $0.agent == agent }) ?? popFirst(for: agent)
         else { return nil }
+        if let agent {
+            tenantLoads.add(ticket.record, tenant: ticket.tenant, agent: agent, inputSize: ticket.inputSize)
+        }
         changeWaitingBytes(by: -1, for: ticket)
         backlog[agent] = backlog[agent].flatMap { $0 > 1 ? $0 - 1 : nil }
         agentStates[agent]?.changeActive(by: 1, for: ticket)
@@ -326,6 +345,17 @@ package struct TaskBoard: Sendable {
             ticket.isSuspect ? .probation : .active
         isHoldingTasks = ticket.isolationDelay != nil
         return ticket
+    }
+
+    private mutating func popFirst(for agent: String?) -> Ticket? {
+        agentStates[agent]?.popFirst { [tenantLoads] tenant in
+            agent.map { tenantLoads.admits(tenant, agent: $0) } ?? true
+        }
+    }
+
+    /// Records that a dequeued record is no longer starting, so that the next one of its tenant can start.
+    mutating func endStart(of ticket: Ticket) {
+        tenantLoads.endStart(of: ticket.record)
     }
 
     /// Moves a dequeued record to a later phase, or forgets it if the phase is `nil`.
@@ -341,6 +371,7 @@ package struct TaskBoard: Sendable {
         case .writing: agentStates[ticket.agent]?.writing -= 1
         case .observing: break
         }
+        tenantLoads.remove(ticket.record)
         if phase == .writing { agentStates[ticket.agent]?.writing += 1 }
         running[place]?[offset] = phase
         if running[place]?.isEmpty == true { running[place] = nil }

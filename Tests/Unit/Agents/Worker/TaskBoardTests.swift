@@ -41,7 +41,7 @@ struct TaskBoardTests {
 
     @Test(arguments: [(3, 3), (4, 3), (64, 56)])
     func aTenantLeavesSlotsToOthers(slots: Int, share: Int) throws {
-        var board = TaskBoard(limits: .init(), agents: ["agent": slots])
+        var board = TaskBoard(limits: .init(tenantStarts: slots), agents: ["agent": slots])
         board.assign([Self.place])
         func add(_ offsets: Range<Int64>, for workflow: String) {
             var task = task("agent")
