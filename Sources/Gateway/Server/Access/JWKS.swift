@@ -1,6 +1,8 @@
+import Crypto
 import Foundation
 import JWTKit
 import OrchestraCore
+import Synchronization
 
 /// A JSON Web Token (RFC 7519) whose signature has not been verified yet.
 struct UnverifiedJWT: Sendable {
@@ -10,6 +12,8 @@ struct UnverifiedJWT: Sendable {
     fileprivate let text: String
     fileprivate let algorithm: String
     fileprivate let keyID: String?
+
+    fileprivate var digest: SHA256.Digest { SHA256.hash(data: Data(text.utf8)) }
 
     /// Parses the header. Returns `nil` for a malformed token, and for one that requires an extension (`crit`).
     ///
@@ -25,6 +29,37 @@ struct UnverifiedJWT: Sendable {
         self.text = text
         self.algorithm = algorithm
         keyID = header["kid"]?.stringValue
+    }
+}
+
+/// The claims of the tokens whose signatures a key set has verified.
+///
+/// A key verifies one signature at a time, for all tenants. Without this cache, each request of a busy caller would be
+/// ahead of the next request of every other caller. A new key set starts with an empty cache, so a key that the issuer
+/// has withdrawn leaves no valid tokens behind.
+private final class VerifiedTokens: Sendable {
+    /// The total size of the tokens at which the cache is emptied, in bytes.
+    private static let capacity = 4 << 20
+
+    private struct State {
+        /// The keys are digests, so that the time of a lookup reveals nothing about a valid token.
+        var claims: [SHA256.Digest: [String: JSONValue]] = [:]
+        var size = 0
+    }
+
+    private let state = Mutex(State())
+
+    func claims(of token: UnverifiedJWT) -> [String: JSONValue]? {
+        let digest = token.digest
+        return state.withLock { $0.claims[digest] }
+    }
+
+    func add(_ token: UnverifiedJWT, claims: [String: JSONValue]) {
+        let digest = token.digest
+        state.withLock { state in
+            if state.size >= VerifiedTokens.capacity { state = State() }
+            if state.claims.updateValue(claims, forKey: digest) == nil { state.size += token.text.utf8.count }
+        }
     }
 }
 
@@ -54,6 +89,7 @@ struct JWKS: Sendable {
     }
 
     private var keys: [Key] = []
+    private let verified = VerifiedTokens()
 
     /// Parses a key set, and skips keys that are invalid, unsupported or not meant for signatures.
     ///
@@ -75,9 +111,13 @@ struct JWKS: Sendable {
 
     /// Returns the token's claims if its signature is valid. A token that names no key is checked against every key.
     func verify(_ token: UnverifiedJWT) async -> [String: JSONValue]? {
+        if let claims = verified.claims(of: token) { return claims }
         for key in keys where key.algorithm.rawValue == token.algorithm && (token.keyID == nil || key.id == token.keyID)
         {
-            if let claims = try? await key.verifier.verify(token.text, as: Claims.self) { return claims.values }
+            // If the signature does not match this key, it may match the next one.
+            guard let claims = try? await key.verifier.verify(token.text, as: Claims.self) else { continue }
+            verified.add(token, claims: claims.values)
+            return claims.values
         }
         return nil
     }
