@@ -4,6 +4,7 @@ import Hummingbird
 import NIOCore
 import OrchestraAgents
 import OrchestraCore
+import OrchestraGrains
 import OrchestraModels
 import OrchestraTransport
 import OrchestraWorkflows
@@ -17,6 +18,12 @@ struct MCPEndpoint: Sendable {
     private typealias Parameters = API.MCP.Message.Parameters
     private typealias ToolResult = API.MCP.ToolResult
 
+    /// The output of a tool call, or the reason why it has none.
+    private struct CallResult {
+        var text: String
+        var outcome: ToolOutcome
+    }
+
     /// The supported protocol revisions that have no sessions, newest first.
     private static let revisions = ["2026-07-28"]
     /// The supported protocol revisions that start with `initialize`, newest first.
@@ -25,6 +32,8 @@ struct MCPEndpoint: Sendable {
     /// The timeout of a tool call. It is long because the workflow may wait for an approval.
     private static let timeout = Duration.seconds(3_600)
     private static let maximumIDSize = 1_000
+    /// The size in bytes up to which the response to a call does not count against the gateway's memory.
+    private static let smallResponseSize = 32 << 10
 
     private let tools: [MCPTool]
     /// Limits the number of tool calls in progress.
@@ -184,52 +193,74 @@ struct MCPEndpoint: Sendable {
         @Sendable func abandon() async {
             _ = try? await WorkflowCalls(cluster: context.scope.cleanupCluster).cancel(workflowID, timeout: .seconds(5))
         }
+        @Sendable func encodedAnswer() async -> String {
+            let result = await result(of: start, workflowID, calls)
+            return encode(result, of: workflowID, id: id, countingIn: context.scope.blobAccount)
+        }
         guard request.headers[.accept]?.contains("text/event-stream") == true else {
-            let toolResult = try await context.waitForResult(to: request, streams, inputSize: size) {
-                let result = await result(of: start, workflowID, calls)
+            let text = try await context.waitForResult(to: request, streams, inputSize: size) {
+                let text = await encodedAnswer()
                 try Task.checkCancellation()
-                return result
+                return text
             } abandon: {
                 await abandon()
             }
-            var response = Response.json(.ok, answer(id, toolResult))
+            var response = Response.json(.ok, text: text.utf8)
             response.headers[.connection] = "close"
             return response
         }
-        return try WorkStream<ToolResult> { emit in
-            await emit(result(of: start, workflowID, calls))
-        } write: { result, writer in
-            try await writer.send(data: answer(id, result).jsonText)
+        return try WorkStream<String> { emit in
+            await emit(encodedAnswer())
+        } write: { text, writer in
+            try await writer.send(data: text)
         } isAbandoned: {
             await abandon()
         }.response(streams, inputSize: size, context)
     }
 
+    /// Returns the response to a call as JSON, which counts in an account because the client may read it slowly.
+    ///
+    /// The parsed form of a result can take many times the memory of its text, so it exists only within this method.
+    private func encode(
+        _ result: CallResult, of workflowID: String, id: JSONValue, countingIn account: BlobMemoryBudget.Account?
+    ) -> String {
+        let text = answer(id, ToolResult(result.text, outcome: result.outcome)).jsonText
+        guard let account, text.utf8.count > MCPEndpoint.smallResponseSize else { return text }
+        // The connection has a second copy. An error means that there is no room, too.
+        if (try? account.reserveIfAvailable(2 * text.utf8.count - account.size)) == true { return text }
+        let reason =
+            "The call has ended, but this gateway has no memory for its result. Do not repeat the call. Read the "
+            + "result at /v1/workflows/\(workflowID)."
+        return answer(id, ToolResult(reason, outcome: .unknown)).jsonText
+    }
+
     /// Runs the tool's workflow to completion. A failure becomes an error result, so that the calling model can read
     /// it.
-    private func result(of start: StartWorkflow, _ id: String, _ calls: WorkflowCalls) async -> ToolResult {
+    private func result(of start: StartWorkflow, _ id: String, _ calls: WorkflowCalls) async -> CallResult {
         do throws(OrchestraError) {
             let input = try await calls.offload(input: start.input, of: start.workflow, id: id)
             _ = try await calls.send(StartWorkflow(start.workflow, input), to: id, timeout: limits.callTimeout * 2)
         } catch {
-            return ToolResult(error.asToolError, outcome: error.isDefiniteRejection ? .failed : .unknown)
+            return CallResult(text: error.asToolError, outcome: error.isDefiniteRejection ? .failed : .unknown)
         }
         do {
             let snapshot = try await cancelWhenGracefulShutdown { try await waitForEnd(of: id, calls: calls) }
             let outcome = ToolOutcome(of: snapshot)
-            guard outcome == .succeeded else { return ToolResult(snapshot.error ?? "", outcome: outcome) }
+            guard outcome == .succeeded else { return CallResult(text: snapshot.error ?? "", outcome: outcome) }
             let output = snapshot.output ?? ""
             let blobs = calls.cluster.blobs(of: id)
             if let blob = BlobReference(output)?.id, try await blobs.info(of: blob).size > limits.maximumBodySize {
-                return ToolResult(
-                    "The result is too large for a message. Download it from /v1/blobs/\(blob).", outcome: .succeeded)
+                return CallResult(
+                    text: "The result is too large for a message. Download it from /v1/blobs/\(blob).",
+                    outcome: .succeeded)
             }
-            return ToolResult(try await blobs.resolve(output), outcome: .succeeded)
+            return CallResult(text: try await blobs.resolve(output), outcome: .succeeded)
         } catch {
             guard let error = error as? OrchestraError else {
-                return ToolResult("This gateway is shutting down. The workflow \(id) continues.", outcome: .unknown)
+                return CallResult(
+                    text: "This gateway is shutting down. The workflow \(id) continues.", outcome: .unknown)
             }
-            return ToolResult(error.asToolError, outcome: .unknown)
+            return CallResult(text: error.asToolError, outcome: .unknown)
         }
     }
 
