@@ -14,7 +14,7 @@ struct ConversationTurn {
     /// The failures of a model that do not depend on the content.
     private static let modelFailures: [ModelError.Code] = [
         .connectionFailed, .rateLimited, .serverError, .timedOut, .quotaExhausted, .unauthorized, .badResponse,
-        .limitReached,
+        .limitReached, .overloaded,
     ]
 
     /// The text that a model receives in place of input that it must not see.

@@ -15,6 +15,13 @@ extension Kernel {
     private static let maximumTotalAttachmentSize = 15 << 20
     /// The maximum size of a text file that becomes part of a prompt, in bytes.
     private static let maximumTextFileSize = 256 << 10
+    /// The part of a prompt that does not count against the worker's memory, in bytes.
+    private static let promptAllowance = 32 << 10
+    /// The number of forms in which a running request holds its prompt: as stored, as messages, encoded, and in libcurl.
+    private static let promptCopies = 4
+    /// The largest reservation for one request, in bytes. A longer prompt still reaches the model, whose refusal makes a
+    /// conversation compact its history.
+    private static let maximumPromptMemory = 256 << 20
 
     /// Returns the client that a model reference selects, and the model's id at that client.
     package func model(_ reference: String?) throws(ModelError) -> (client: any ChatCompletion, id: String) {
@@ -69,6 +76,18 @@ extension Kernel {
         }
     }
 
+    /// Counts a large prompt against the worker's memory, because it stays there for as long as the model takes.
+    private func countMemory(of request: ChatRequest) async throws(ModelError) {
+        guard let growMemory else { return }
+        let countedSize = request.messages.reduce(0) { $0 + $1.promptBytes } - Kernel.promptAllowance
+        guard countedSize > 0 else { return }
+        do {
+            try await growMemory(min(countedSize * Kernel.promptCopies, Kernel.maximumPromptMemory))
+        } catch {
+            throw ModelError(.overloaded, "The request was not sent: \(error)", cause: error, isRetriable: true)
+        }
+    }
+
     /// Sends one request, applies the usage limits, and records metrics and logs.
     ///
     /// - Parameter receive: A closure that receives the response as it streams, or `nil` to wait for all of it.
@@ -80,6 +99,7 @@ extension Kernel {
         let (client, model) = try model(request.settings.model)
         let pricedName = prices.name(forPriceOf: request.settings.model, or: model)
         if request.settings.model != nil { request.settings.model = model }
+        try await countMemory(of: request)
         let settle = try await limiter?.admit(&request, model: pricedName, prices: prices)
         let started = ContinuousClock.now
         let operation = AgentTelemetry.ModelOperation(provider: client.providerName, requestModel: model)

@@ -35,6 +35,8 @@ public struct ModelError: Error, Sendable, CustomStringConvertible {
         public static let contentFiltered = Code(rawValue: "contentFiltered")
         /// The server failed or is overloaded.
         public static let serverError = Code(rawValue: "serverError")
+        /// The worker has no memory left for the tenant's large prompts, so the request was not sent.
+        public static let overloaded = Code(rawValue: "overloaded")
         /// The response does not follow the provider's protocol or the agent's output schema.
         public static let badResponse = Code(rawValue: "badResponse")
         /// A token limit or a budget does not allow the request, or it truncated the response.
@@ -84,20 +86,22 @@ public struct ModelError: Error, Sendable, CustomStringConvertible {
         return "\(code): \(message) (\(nextStep))"
     }
 
-    /// Whether the model is unavailable or overloaded, and will probably handle the same request later.
-    package var isOutage: Bool { isRetriable && [.connectionFailed, .rateLimited, .serverError].contains(code) }
+    /// Whether the model or the worker is unavailable or overloaded, and will probably handle the same request later.
+    package var isOutage: Bool {
+        isRetriable && [.connectionFailed, .rateLimited, .serverError, .overloaded].contains(code)
+    }
 
     /// Whether another model might succeed. A fallback must not be a way around a content filter or a limit, and a
     /// prompt that is too long is compacted instead.
     package var allowsFallback: Bool {
-        ![.contextLengthExceeded, .contentFiltered, .limitReached, .cancelled].contains(code)
+        ![.contextLengthExceeded, .contentFiltered, .limitReached, .overloaded, .cancelled].contains(code)
     }
 
     /// Whether the model certainly did not process the request, so that the request cost nothing.
     package var isFree: Bool {
         switch code {
         case .rateLimited, .unauthorized, .contextLengthExceeded, .serverError, .badConfiguration, .invalidRequest,
-            .quotaExhausted:
+            .quotaExhausted, .overloaded:
             true
         case .connectionFailed: (cause as? HTTPError)?.kind == .connect
         default: false

@@ -17,7 +17,7 @@ from running import eventually, request
 
 
 class Model(scripted_model.Model):
-    """Answers slowly if it gets an image, and records how many images it has had at the same time."""
+    """Answers slowly if it gets an image or a book, and records how many it has had at the same time."""
 
     lock = threading.Lock()
     active = 0
@@ -26,15 +26,17 @@ class Model(scripted_model.Model):
     def do_POST(self):
         body = self.rfile.read(int(self.headers["Content-Length"]))
         if b"image_url" in body:
-            self.look_at_image()
+            self.study(seconds=0.5)
+        elif b"Read this book." in body:
+            self.study(seconds=4)
         self.answer({"messages": [{"content": ""}], "stream": json.loads(body).get("stream")}, ["ok"], None)
 
-    def look_at_image(self):
+    def study(self, seconds):
         with Model.lock:
             Model.active += 1
             Model.most_active = max(Model.most_active, Model.active)
         # This pause lets the other requests arrive, unless the worker holds them back.
-        time.sleep(0.5)
+        time.sleep(seconds)
         with Model.lock:
             Model.active -= 1
 
@@ -91,6 +93,7 @@ class TestBlobMemory(ChannelCase):
 
     def test_tasks_with_large_attachments_take_turns(self):
         ada = self.user("ada")
+        Model.most_active = 0
         image = {"id": self.upload(ada, 5 << 20), "mediaType": "image/png"}
         ids = [
             ada.start("conversation", {"agent": "scribe", "input": "Look.", "attachments": [image]}) for _ in range(8)
@@ -98,6 +101,26 @@ class TestBlobMemory(ChannelCase):
         assert {ada.finish(id)["status"] for id in ids} == {"completed"}
         # One request fits into the user's share, and another one overdraws the budget.
         assert Model.most_active in (1, 2)
+
+    def test_model_requests_with_large_prompts_take_turns(self):
+        ada = self.user("ada")
+        Model.most_active = 0
+        # The text is too small for the blob store.
+        text = "Read this book." + "a" * 600_000
+        ids = [ada.start("conversation", {"agent": "scribe", "input": text}) for _ in range(10)]
+        assert {ada.finish(id)["status"] for id in ids} == {"completed"}
+        # Four requests fit into the user's share, and another one overdraws the budget.
+        assert 1 <= Model.most_active <= 5
+
+    def test_the_result_of_a_streamed_mcp_call_counts_until_it_is_read(self):
+        mallory = self.user("mallory")
+        call = {"name": "Inflate", "arguments": {"text": "a" * 1_000, "times": 100}}
+        message = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": call}
+        headers = {"Accept": "text/event-stream"}
+        assert "a" * 100_000 in mallory.call("POST", "/mcp", message, headers=headers)
+        for _ in range(2):
+            self.open_response(mallory, f"/v1/blobs/{self.upload(mallory, 9 << 20)}")
+        assert '"orchestra/outcome":"unknown"' in mallory.call("POST", "/mcp", message, headers=headers)
 
     def test_long_transcripts_count_like_blobs(self):
         mallory = self.user("mallory", f"{READ},workflows:manage")
