@@ -1,10 +1,13 @@
 """Tests that a tenant's burst of requests, each of which causes much work, does not stop other tenants."""
 
 import concurrent.futures
+import http.client
 import json
 import re
 import select
 import socket
+import statistics
+import threading
 import time
 
 import psutil
@@ -141,3 +144,37 @@ class TestBursts(ChannelCase):
         for _ in range(400):
             assert self.begin_request(mallory, "POST /mcp", "x" * 1_000_000).recv(4_096).split()[1] == b"400"
         assert gateway.memory_info().rss - before < 400 * (200 << 10)
+
+
+@pytest.mark.long
+@pytest.mark.cluster(shared=False, partitions=16, settings={"gateway.rate": 100_000})
+class TestFloodOfConversations(ChannelCase):
+    def test_a_flood_of_conversations_does_not_stop_another_tenant(self):
+        mallory, ada = self.user("mallory"), self.user("ada", tenant="other")
+        body = json.dumps({"workflow": "conversation", "input": {"agent": "clerk", "input": "Hi."}})
+        has_ended = threading.Event()
+
+        def flood(connection):
+            while not has_ended.is_set():
+                self.begin_request(mallory, "POST /v1/workflows", body, connection=connection)
+                response = http.client.HTTPResponse(connection)
+                response.begin()
+                response.read()
+                assert response.status in (202, 429)
+
+        def time_conversation(number):
+            start = time.monotonic()
+            events = ada.call("POST", f"/v1/conversations/chat-{number}", {"agent": "clerk", "text": "Hi."})
+            assert "event: answer" in events
+            return time.monotonic() - start
+
+        connections = [self.connect_tcp() for _ in range(500)]
+        with concurrent.futures.ThreadPoolExecutor(len(connections)) as pool:
+            floods = pool.map(flood, connections)
+            try:
+                times = [time_conversation(number) for number in range(9)]
+            finally:
+                has_ended.set()
+        # This raises the errors of the flood's threads.
+        list(floods)
+        assert statistics.median(times) < 10, times

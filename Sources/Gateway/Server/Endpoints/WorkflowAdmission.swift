@@ -11,6 +11,9 @@ struct WorkflowAdmission: Sendable {
     /// The quota check is advisory, so it must not delay a start for long while silos are unavailable.
     private static let quotaTimeout = Duration.milliseconds(500)
 
+    /// Makes the quota checks of each tenant take turns, so that a burst of starts waits here instead of at a silo.
+    private let quotaChecks = TenantQueues(concurrency: 32)
+
     /// The number of messages that a caller may send as a history. Each costs time on the gateway and the silo.
     static let maximumMessages = 2_048
 
@@ -87,17 +90,24 @@ struct WorkflowAdmission: Sendable {
     {
         let tenant = Tenant(owning: id)
         guard tenant != .none, calls.cluster.caller.authority == .user else { return }
-        let timeout = WorkflowAdmission.quotaTimeout
-        do throws(OrchestraError) {
-            _ = try await calls.cluster.grain(WorkflowGrain.self, key: id).query(
-                CheckAdmission(
-                    size: calls.cluster.blobStore == nil || isSchedule
-                        ? size : min(size, BlobReference.maximumInlineSize)), timeout: timeout)
-            guard isSchedule else { return }
-            _ = try await calls.cluster.grain(ScheduleRegistry.self, key: tenant.key(ScheduleRegistry.key))
-                .send(ScheduleRegistry.CheckQuota(id: id), timeout: timeout)
+        do {
+            try await quotaChecks.run(for: tenant, user: calls.cluster.caller.ownerID) {
+                try await askSilos(about: id, size: size, isSchedule: isSchedule, calls)
+            }
+        } catch let error as OrchestraError where error.code == .quotaExceeded {
+            throw error
         } catch {
-            if error.code == .quotaExceeded { throw error }
+            // The check is advisory, so the work is accepted if a silo cannot be reached.
         }
+    }
+
+    private func askSilos(about id: String, size: Int, isSchedule: Bool, _ calls: WorkflowCalls) async throws {
+        let timeout = WorkflowAdmission.quotaTimeout
+        let isInline = calls.cluster.blobStore == nil || isSchedule
+        let check = CheckAdmission(size: isInline ? size : min(size, BlobReference.maximumInlineSize))
+        _ = try await calls.cluster.grain(WorkflowGrain.self, key: id).query(check, timeout: timeout)
+        guard isSchedule else { return }
+        _ = try await calls.cluster.grain(ScheduleRegistry.self, key: Tenant(owning: id).key(ScheduleRegistry.key))
+            .send(ScheduleRegistry.CheckQuota(id: id), timeout: timeout)
     }
 }
