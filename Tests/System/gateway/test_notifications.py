@@ -338,6 +338,20 @@ class TestWebhook(ChannelCase):
         successor.announce("memo")
         hook.receive(2)
 
+    def test_revoking_the_key_of_a_renewal_stops_pending_deliveries(self):
+        # The first attempt fails only after the revocation, so that no retry is already on its way.
+        revoked = threading.Event()
+        self.cleanup.callback(revoked.set)
+        ada, hook, subscription = self.subscribe(lambda _: revoked.wait() and 500, user=self.key_user("ada"))
+        successor = self.key_user("ada")
+        ada.announce("memo")
+        hook.receive(1)
+        successor.call("POST", f"subscriptions/{subscription['id']}/renew")
+        successor.revoke()
+        revoked.set()
+        ada.delivery(subscription, has_status("failed"))
+        assert len(hook.attempts) == 1
+
     def test_deleting_the_subscription_stops_retries(self):
         # The first attempts fail only after the deletion, so that no retry is already on its way.
         deleted = threading.Event()

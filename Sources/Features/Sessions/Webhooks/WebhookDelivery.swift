@@ -40,7 +40,8 @@ package struct WebhookDelivery: DerivedWorkflow {
     let session: String
     let subscription: String
     let notification: NotificationEvent
-    private let keyID: String?
+    /// The API key that is checked before each attempt. An attempt replaces it if the subscription has another.
+    private(set) var keyID: String?
     private var status = Status()
 
     init(_ notification: NotificationEvent, to subscription: Subscription, of session: String) {
@@ -104,10 +105,11 @@ package struct WebhookDelivery: DerivedWorkflow {
 
     private mutating func record(_ outcome: WebhookSender.Outcome, _ context: WorkflowContext) {
         let first = status.firstAttemptAt ?? context.now
-        status.attempts = status.attempts + 1
-        status.firstAttemptAt = first
-        status.lastAttemptAt = context.now
         switch outcome {
+        case .keyChanged(let current):
+            // The next execution checks that key, and then makes the attempt.
+            keyID = current
+            return
         case .delivered: status.state = .delivered
         case .gone:
             status.state = .failed
@@ -122,13 +124,16 @@ package struct WebhookDelivery: DerivedWorkflow {
             status.lastError = reason.truncated(toBytes: 500)
             guard context.now < first + WebhookDelivery.retryPeriod else {
                 status.state = .failed
-                return
+                break
             }
             // Exponential backoff from one second, with jitter.
             var random = context.random
-            let backoff = Duration.seconds(pow(1.5, Double(min(status.attempts - 1, 30))))
+            let backoff = Duration.seconds(pow(1.5, Double(min(status.attempts, 30))))
             let delay = min(backoff, WebhookDelivery.maximumDelay) * Double.random(in: 0.5...1, using: &random)
             status.nextAttemptAt = context.now + max(delay, min(retryAfter ?? .zero, WebhookDelivery.maximumDelay))
         }
+        status.attempts += 1
+        status.firstAttemptAt = first
+        status.lastAttemptAt = context.now
     }
 }

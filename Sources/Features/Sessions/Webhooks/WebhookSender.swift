@@ -14,6 +14,8 @@ package struct WebhookSender: Sendable {
         case gone
         /// The user who made the subscription was revoked.
         case revoked(grant: Grant)
+        /// Nothing was sent, because the subscription has another API key than the delivery has checked.
+        case keyChanged(keyID: String?)
         /// The subscription was deleted or is inactive.
         case stopped(reason: String)
     }
@@ -51,6 +53,7 @@ package struct WebhookSender: Sendable {
             return .stopped(reason: "The subscription was deleted.")
         }
         if let problem = subscription.inactiveReason(at: .now) { return .stopped(reason: problem) }
+        guard subscription.grant.keyID == delivery.keyID else { return .keyChanged(keyID: subscription.grant.keyID) }
         if try await subscription.grant.isIssuerRevoked(context.cluster) { return .revoked(grant: subscription.grant) }
         guard subscription.subscriber.mayRead(delivery.notification) else {
             return .stopped(reason: "The subscriber may no longer read the notification.")
