@@ -92,9 +92,15 @@ struct SearchAttributes {
 }
 
 extension Caller {
-    /// The names of the other users who have asked for the work that runs under this identity.
-    package var otherRequesterNames: [String] {
-        fields.otherRequesters.compactMap(Caller.userName(inRequesterID:)).sorted()
+    /// Returns the names of the other users who have asked for a tenant's work that runs under this identity.
+    ///
+    /// An external account adds every user to whom it has been linked, so the users of other tenants are left out.
+    package func otherRequesterNames(in tenant: Tenant) -> [String] {
+        fields.otherRequesters.compactMap { id in
+            guard let user = Caller.userName(inRequesterID: id) else { return nil }
+            let isVisible = [tenant, .none].contains { id == Caller.requesterID(of: user, in: $0) }
+            return isVisible ? user : nil
+        }.sorted()
     }
 
     /// Returns the requester id that a user has with every kind of credential.

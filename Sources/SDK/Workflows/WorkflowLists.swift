@@ -81,7 +81,7 @@ public struct ApprovalRequest: Codable, Sendable, Hashable {
         details = content.details
         tool = content.tool
         self.requester = requester?.user
-        contributors = requester?.otherRequesterNames ?? []
+        contributors = requester?.otherRequesterNames(in: Tenant(owning: workflow)) ?? []
         approvers = step.approvers(after: Int(waiting.escalations))
         since = Timestamp(millisecondsSinceEpoch: step.at)
         deadline = waiting.dueAt

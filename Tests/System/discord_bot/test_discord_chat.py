@@ -246,6 +246,18 @@ class TestChat(DeskCase):
         assert self.send(key, "POST", path, {"decision": "approve"})[0] == 403
         self.assert_accepted(self.discord.press(approval, "Reject", self.lead))
 
+    def test_an_approver_does_not_see_an_accounts_users_in_other_tenants(self):
+        requester = self.new_user()
+        key = self.cluster.create_key("stranger", "workflows:run", "--tenant", "other")["key"]
+        self.link(requester, key)
+        order, _, approval = self.request_refund(requester)
+        assert self.pending_request(order)["contributors"] == []
+        # The hidden user still keeps the requester from deciding with a second account.
+        second_account = self.new_user([self.role])
+        self.link(second_account, key)
+        self.assert_refused(self.discord.press(approval, "Approve", second_account))
+        self.assert_accepted(self.discord.press(approval, "Reject", self.lead))
+
     def test_the_answer_is_posted_again_if_its_draft_was_deleted(self):
         order, thread, approval = self.request_refund(self.new_user())
         [draft] = eventually("the draft is posted", lambda: self.answer_messages(thread))
