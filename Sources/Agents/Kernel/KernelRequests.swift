@@ -79,7 +79,12 @@ extension Kernel {
     /// Counts a large prompt against the worker's memory, because it stays there for as long as the model takes.
     private func countMemory(of request: ChatRequest) async throws(ModelError) {
         guard let growMemory else { return }
-        let countedSize = request.messages.reduce(0) { $0 + $1.promptBytes } - Kernel.promptAllowance
+        var size = 0
+        for message in request.messages {
+            // The size derives from the JSON, so it covers every field. A model's client reports what it cannot encode.
+            size += (try? MessageCoding.encode(message))?.withUnsafeBytes(JSONMeasurement.decodedSize(of:)) ?? 0
+        }
+        let countedSize = size - Kernel.promptAllowance
         guard countedSize > 0 else { return }
         do {
             try await growMemory(min(countedSize * Kernel.promptCopies, Kernel.maximumPromptMemory))
