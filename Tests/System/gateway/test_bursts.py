@@ -12,7 +12,7 @@ import time
 
 import psutil
 import pytest
-from channels import READ, ChannelCase
+from channels import READ, ChannelCase, User, encode
 from running import eventually, request
 
 MANAGE = f"{READ},workflows:manage"
@@ -37,6 +37,18 @@ class TestBursts(ChannelCase):
             assert "event: answer" in ada.call("POST", "/v1/conversations/chat", {"agent": "clerk", "text": "Hi."})
             assert ada.get("/v1/workflows")["workflows"]
         assert time.monotonic() - start < 20
+
+    def test_forged_tokens_do_not_delay_known_callers(self):
+        ada, bob = self.user("ada"), self.key_user("bob")
+        ada.get()
+        header = encode(json.dumps({"alg": "EdDSA", "padding": [[]] * 2_800}).encode())
+        mallory = User(self.cluster, f"{header}.{ada.key.split('.', 1)[1]}")
+        connections = [self.connect_tcp() for _ in range(800)]
+        for connection in connections:
+            self.begin_request(mallory, "GET /v1/me", connection=connection)
+        for user in (ada, bob):
+            assert user.get()
+        assert len(select.select(connections, [], [], 0)[0]) < len(connections) * 3 / 4
 
     def test_a_burst_of_batches_takes_little_memory(self):
         mallory = self.create_administrator(500)

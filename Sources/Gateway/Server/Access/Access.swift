@@ -48,9 +48,10 @@ package final class Access: Sendable {
 
     /// Identifies the sender of a request.
     ///
+    /// - Parameter peer: The address of the sender.
     /// - Throws: ``Problem`` 401 for missing or invalid credentials, and 503 while the keys are not known.
-    func authenticate(_ headers: HTTPFields) async throws(Problem) -> Principal {
-        guard let principal = try await principal(headers) else {
+    func authenticate(_ headers: HTTPFields, from peer: String) async throws(Problem) -> Principal {
+        guard let principal = try await principal(headers, from: peer) else {
             throw Access.unauthorized("This gateway requires an API key.", challenge: "Bearer realm=\"orchestra\"")
         }
         return principal
@@ -82,20 +83,20 @@ package final class Access: Sendable {
     }
 
     /// Returns the sender of a request, or `nil` if required credentials are missing.
-    private func principal(_ headers: HTTPFields) async throws(Problem) -> Principal? {
+    private func principal(_ headers: HTTPFields, from peer: String) async throws(Problem) -> Principal? {
         // Browsers cannot add headers to a WebSocket request, so they send the credential as a subprotocol.
         let credentials =
             headers[values: .authorization]
             + headers.subprotocols.filter { $0.hasPrefix("bearer.") }.map { "Bearer \($0.dropFirst(7))" }
         let allowsAnonymous = isOpen && (isOpenToProxies || !headers.isProxied)
         guard let first = credentials.first else { return allowsAnonymous ? .anonymous : nil }
-        let parts = first.split(separator: " ", omittingEmptySubsequences: true)
+        let parts = first.utf8.split(separator: UInt8(ascii: " "), maxSplits: 2).map { Substring($0) }
         guard credentials.count == 1, parts.count == 2, parts[0].lowercased() == "bearer" else {
             throw Access.unauthorized("The request must have one Authorization header of the form `Bearer KEY`.")
         }
         let text = String(parts[1])
         if !text.hasPrefix(AccessKey.prefix) {
-            if let issuer { return try await issuer.principal(text) }
+            if let issuer { return try await issuer.principal(text, from: peer) }
             // OpenAI clients always send a key, even if it is only a placeholder.
             if allowsAnonymous { return .anonymous }
         }

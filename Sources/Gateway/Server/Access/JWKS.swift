@@ -13,14 +13,14 @@ struct UnverifiedJWT: Sendable {
     fileprivate let algorithm: String
     fileprivate let keyID: String?
 
-    fileprivate var digest: SHA256.Digest { SHA256.hash(data: Data(text.utf8)) }
-
     /// Parses the header. Returns `nil` for a malformed token, and for one that requires an extension (`crit`).
     ///
     /// JWTKit's own header parser is not used, because it traps on a number such as `1e100`.
     init?(_ text: String) {
+        guard text.utf8.count <= UnverifiedJWT.maximumSize else { return nil }
         let parts = text.split(separator: ".", omittingEmptySubsequences: false)
-        guard text.utf8.count <= UnverifiedJWT.maximumSize, parts.count == 3 else { return nil }
+        // The decoder also accepts other spellings of a signature, with which one token could fill the cache.
+        guard parts.count == 3, !parts[2].contains(where: "=+/".contains) else { return nil }
         let padding = String(repeating: "=", count: (4 - parts[0].utf8.count % 4) % 4)
         let base64 = String(parts[0]).replacing("-", with: "+").replacing("_", with: "/") + padding
         guard let data = Data(base64Encoded: base64), let header = try? JSONValue(parsing: Array(data)),
@@ -35,7 +35,7 @@ struct UnverifiedJWT: Sendable {
 /// The claims of the tokens whose signatures a key set has verified.
 ///
 /// A key verifies one signature at a time, for all tenants. Without this cache, each request of a busy caller would be
-/// ahead of the next request of every other caller. A new key set starts with an empty cache, so a key that the issuer
+/// ahead of the next request of every other caller. A changed key set starts with an empty cache, so a key that the issuer
 /// has withdrawn leaves no valid tokens behind.
 private final class VerifiedTokens: Sendable {
     /// The total size of the tokens at which the cache is emptied, in bytes.
@@ -49,16 +49,16 @@ private final class VerifiedTokens: Sendable {
 
     private let state = Mutex(State())
 
-    func claims(of token: UnverifiedJWT) -> [String: JSONValue]? {
-        let digest = token.digest
+    func claims(of token: String) -> [String: JSONValue]? {
+        let digest = SHA256.hash(data: Data(token.utf8))
         return state.withLock { $0.claims[digest] }
     }
 
-    func add(_ token: UnverifiedJWT, claims: [String: JSONValue]) {
-        let digest = token.digest
+    func add(_ token: String, claims: [String: JSONValue]) {
+        let digest = SHA256.hash(data: Data(token.utf8))
         state.withLock { state in
             if state.size >= VerifiedTokens.capacity { state = State() }
-            if state.claims.updateValue(claims, forKey: digest) == nil { state.size += token.text.utf8.count }
+            if state.claims.updateValue(claims, forKey: digest) == nil { state.size += token.utf8.count }
         }
     }
 }
@@ -88,6 +88,8 @@ struct JWKS: Sendable {
         func verify(using _: some JWTAlgorithm) {}
     }
 
+    /// The keys as the issuer has published them.
+    let published: Set<JSONValue>
     private var keys: [Key] = []
     private let verified = VerifiedTokens()
 
@@ -96,6 +98,7 @@ struct JWKS: Sendable {
     /// - Throws: ``OrchestraError`` with `badConfiguration` if the set has no usable key.
     init(json: [UInt8]) async throws(OrchestraError) {
         let all = (try? JSONValue(parsing: json))?["keys"]?.arrayValue ?? []
+        published = Set(all)
         for member in all where member["use"]?.stringValue ?? "sig" == "sig" {
             if let key = try? await JWKS.key(member) { keys.append(key) }
         }
@@ -109,14 +112,18 @@ struct JWKS: Sendable {
     /// Returns whether the set has the key that a token names.
     func hasKey(for token: UnverifiedJWT) -> Bool { keys.contains { token.keyID == nil || $0.id == token.keyID } }
 
+    /// Returns the claims of a token that this key set has already verified.
+    func knownClaims(of token: String) -> [String: JSONValue]? { verified.claims(of: token) }
+
     /// Returns the token's claims if its signature is valid. A token that names no key is checked against every key.
     func verify(_ token: UnverifiedJWT) async -> [String: JSONValue]? {
-        if let claims = verified.claims(of: token) { return claims }
+        // The same token may have been verified while this one waited for its turn.
+        if let claims = knownClaims(of: token.text) { return claims }
         for key in keys where key.algorithm.rawValue == token.algorithm && (token.keyID == nil || key.id == token.keyID)
         {
             // If the signature does not match this key, it may match the next one.
             guard let claims = try? await key.verifier.verify(token.text, as: Claims.self) else { continue }
-            verified.add(token, claims: claims.values)
+            verified.add(token.text, claims: claims.values)
             return claims.values
         }
         return nil

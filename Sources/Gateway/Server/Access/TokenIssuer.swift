@@ -21,12 +21,18 @@ package final class TokenIssuer: Sendable {
     /// The minimum time between key fetches that are caused by tokens with an unknown key.
     private static let minimumInterval = Duration.seconds(10)
 
+    /// The owner of the threads and the queue for the senders of tokens that have not been verified.
+    /// No real tenant can have this name.
+    private static let unknownSenders = Tenant(stored: "(unverified)")
+
     private let name: String
     private let audience: String
     private let load: @Sendable () async throws -> [UInt8]
     private let logger: Logger
     private let failures = LogLimiter()
     private let state = Mutex(State())
+    /// Anyone can send a token, so each address has one examined at a time, and the addresses take turns.
+    private let verifications = TenantQueues(concurrency: 2)
 
     /// Creates a verifier for one issuer's tokens.
     ///
@@ -46,10 +52,18 @@ package final class TokenIssuer: Sendable {
 
     /// Verifies a token and returns its principal.
     ///
+    /// - Parameters:
+    ///   - peer: The address of the sender.
+    ///   - now: The time at which the token must be valid. The default is the end of its verification.
     /// - Throws: ``Problem`` 401 for an invalid token, and 503 until the issuer's keys are loaded.
-    func principal(_ text: String, now: Timestamp = .now) async throws(Problem) -> Principal {
-        guard let token = UnverifiedJWT(text) else { throw Access.unauthorized("The token is malformed.") }
-        guard let claims = await verify(token) else {
+    func principal(_ text: String, from peer: String, now: Timestamp? = nil) async throws(Problem) -> Principal {
+        if let claims = state.withLock({ $0.keys })?.knownClaims(of: text) {
+            return try principal(claims, now: now ?? .now)
+        }
+        guard let token = await inTurn(of: peer, { UnverifiedJWT(text) }) else {
+            throw Access.unauthorized("The token is malformed.")
+        }
+        guard let claims = await verify(token, from: peer) else {
             guard state.withLock({ $0.keys != nil }) else {
                 throw Problem(
                     .serviceUnavailable, code: "unavailable",
@@ -58,12 +72,22 @@ package final class TokenIssuer: Sendable {
             }
             throw Access.unauthorized("The token's signature does not match any of the issuer's keys.")
         }
-        return try principal(claims, now: now)
+        return try principal(claims, now: now ?? .now)
     }
 
-    private func verify(_ token: UnverifiedJWT) async -> [String: JSONValue]? {
+    private func verify(_ token: UnverifiedJWT, from peer: String) async -> [String: JSONValue]? {
         if state.withLock({ $0.keys })?.hasKey(for: token) != true { await refresh(after: TokenIssuer.minimumInterval) }
-        return await state.withLock { $0.keys }?.verify(token)
+        return await inTurn(of: peer) { await state.withLock { $0.keys }?.verify(token) }
+    }
+
+    /// Runs work on an unverified token when it is its sender's turn, on threads that no known caller waits for.
+    ///
+    /// - Returns: The result of the work, or `nil` if the request was cancelled while it waited.
+    private func inTurn<Value: Sendable>(of peer: String, _ work: @Sendable () async -> Value?) async -> Value? {
+        // The only error is the cancellation.
+        try? await verifications.run(for: TokenIssuer.unknownSenders, user: peer) {
+            await TokenIssuer.unknownSenders.withOwnThreads { await work() }
+        }
     }
 
     private func principal(_ claims: [String: JSONValue], now: Timestamp) throws(Problem) -> Principal {
@@ -131,7 +155,8 @@ package final class TokenIssuer: Sendable {
         defer { state.withLock { $0.loading = nil } }
         do {
             let keys = try await JWKS(json: load())
-            state.withLock { $0.keys = keys }
+            // Any sender can cause a reload, so the verified tokens must be kept unless the keys have changed.
+            state.withLock { if $0.keys?.published != keys.published { $0.keys = keys } }
         } catch {
             guard let suppressed = failures.admit("keys", now: .now) else { return }
             logger.warning(

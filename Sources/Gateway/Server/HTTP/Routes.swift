@@ -171,7 +171,7 @@ package struct Routes {
             context.coreContext.endpointPath.value = endpoint.name
             guard !endpoint.scopes.isEmpty else { return try await handler(request, context) }
             do throws(Problem) {
-                let principal = try await access.authenticate(request.headers)
+                let principal = try await access.authenticate(request.headers, from: context.peer)
                 context.scope = RequestScope(
                     principal, access: access, system: system, timeout: endpoint.lifetime.timeout)
                 // The rate limit comes first and is not audited, so that it also bounds a caller's audit lines.

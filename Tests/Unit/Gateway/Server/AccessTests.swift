@@ -29,8 +29,8 @@ import Testing
         let end = Int(Timestamp.now.millisecondsSinceEpoch / 1_000) + 600
         let token = key.token(
             ["iss": "https://id.example.com", "aud": "orchestra", "sub": "ada", "exp": .integer(end)], header: [:])
-        async let one = issuer.principal(token)
-        async let other = issuer.principal(token)
+        async let one = issuer.principal(token, from: "peer")
+        async let other = issuer.principal(token, from: "peer")
         #expect(try await [one, other].map(\.caller.user) == ["ada", "ada"])
     }
 
