@@ -17,6 +17,8 @@ struct MiddlewareReview {
     /// The final verdict, which is never `needsApproval`.
     private(set) var verdict = MiddlewareOutcome.Verdict.reject(reason: MiddlewareReview.tooManyApprovalRequests)
     private(set) var decisions: [MiddlewareDecision] = []
+    /// The group that has given the last approval, or `nil` if the middleware has required none.
+    private(set) var approvingGroup: String?
 
     /// Runs the steps.
     ///
@@ -53,6 +55,7 @@ struct MiddlewareReview {
                         reason: answer.rejection))
                 return
             }
+            approvingGroup = approval.approvers
             task.subject = subject
             task.history = []
             task.resumeAt = approval.middleware

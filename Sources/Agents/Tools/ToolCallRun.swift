@@ -33,6 +33,8 @@ struct ToolCallRun {
     private var call: ToolCall
     /// The requirements under which people have approved the current arguments.
     private var approvals: [ApprovalRequirement] = []
+    /// The group that has approved the call because a middleware required it. It never includes the requester.
+    private var middlewareApprovers: String?
     /// Whether an attempt may have run the tool without reporting the outcome.
     private var mayHaveRun = false
     /// The strictest kind of policy that the plan or a worker has reported for the call.
@@ -93,6 +95,7 @@ struct ToolCallRun {
             ReviewTask(stage: .toolCall, subject: MiddlewareSubject(call: call)), name: step, authorizes: firstStep,
             of: conversation, context)
         decisions += review.decisions
+        middlewareApprovers = review.approvingGroup
         changeArguments(to: review.subject.call.arguments)
         switch review.verdict {
         case .proceed: return nil
@@ -250,15 +253,15 @@ struct ToolCallRun {
     /// arguments.
     private func requestResolution(of arguments: String, error: String, step: String) async throws -> Approval {
         // A retry runs under all approvals, so the requester may answer only if none of them excludes the requester.
-        let requirement =
-            approvals.last { $0.rule == .requesterMayReject } ?? approvals.last { $0.rule == .requesterMayApprove }
+        let strictGroup = approvals.last { $0.rule == .requesterMayReject }?.approvers ?? middlewareApprovers
+        let lenientGroup = approvals.last { $0.rule == .requesterMayApprove }?.approvers
         let content = ApprovalContent(
             title: "It is unknown whether this was done: \(call.name).", details: arguments,
             unknownOutcome: error.truncated(toBytes: 2_000))
         return try await context.requestApproval(
-            content, approvers: requirement?.approvers ?? ToolCallRun.defaultResolvers,
+            content, approvers: strictGroup ?? lenientGroup ?? ToolCallRun.defaultResolvers,
             timeout: ToolCallRun.resolutionTimeout, onTimeout: .reject,
-            rule: requirement?.rule == .requesterMayApprove ? .requesterMayApprove : .othersOnly,
+            rule: strictGroup == nil && lenientGroup != nil ? .requesterMayApprove : .othersOnly,
             authorizes: firstStep, step: "outcome of \(step)")
     }
 }

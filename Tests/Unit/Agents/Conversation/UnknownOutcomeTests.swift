@@ -82,6 +82,48 @@ import Testing
         #expect(try await history.next().map(\.target) == ["finance"])
     }
 
+    @Test(arguments: [true, false]) func aMiddlewaresApprovalGovernsTheOutcome(hasLenientApproval: Bool) async throws {
+        var history = try History(Conversation(with: "desk", input: "Pay!"))
+        let call = ToolCall(id: "1", name: "pay", arguments: "{}")
+        let plan = ToolPlan(
+            action: .execute(call: ToolPlan.Execution(plannedBy: "t", kind: .once)), reviews: [.toolCall])
+        let response = ModelResponse(
+            message: ChatMessage(.assistant, "", toolCalls: [call]), limits: AgentLimits(), plans: [plan])
+        history.ask(
+            "model 1", input: "{}",
+            result: .success(try Payload(ModelTask.Reply(outcome: .responded(response: response))).text))
+        history.add(StepRequest("response 1", kind: .entries), .success("2"))
+        let yes = try Payload(Approval(isApproved: true)).text
+
+        // A middleware requires the approval of finance, which the requester can never give.
+        var outcome = MiddlewareOutcome(MiddlewareSubject(call: call))
+        outcome.verdict = .needsApproval(
+            approval: MiddlewareApproval(middleware: "gate", approvers: "finance", timeout: .hours(1), details: "{}"))
+        history.ask(
+            "review of pay 1", input: "{}",
+            result: .success(try Payload(ReviewTask.Reply(outcome: outcome, history: [])).text))
+        history.add(try #require(await history.next().first), .success(yes))
+        outcome.verdict = .proceed
+        history.ask(
+            "review of pay 1, again", input: "{}",
+            result: .success(try Payload(ReviewTask.Reply(outcome: outcome, history: [])).text))
+
+        var step = "pay 1"
+        if hasLenientApproval {
+            let lenient = ApprovalRequirement(
+                approvers: "team", timeout: .hours(1), onTimeout: .reject, rule: .requesterMayApprove)
+            let reply = ToolTask.Reply.needsApproval(approval: PendingApproval(requirement: lenient, arguments: "{}"))
+            history.ask(step, input: "{}", result: .success(try Payload(reply).text))
+            step += ", again"
+            history.add(try #require(await history.next().first), .success(yes))
+        }
+        history.ask(step, input: "{}", result: .success(#"{"unknown":{"run":"first","error":"Lost."}}"#))
+        let request = try #require(await history.next().first)
+        #expect(request.name == "outcome of \(step)")
+        #expect(request.target == "finance")
+        #expect(request.approval?.rule == .othersOnly)
+    }
+
     @Test func theOperatorIsAskedUntilTheOutcomeIsKnown() async throws {
         var history = try payment()
         history.ask("pay 1", input: "{}", result: .success(#"{"unknown":{"run":"first","error":"Lost."}}"#))
