@@ -24,6 +24,12 @@ struct AddDependents: GrainCommand {
     var dependents: [Dependent]
 }
 
+/// Tells a workflow that a schedule has failed to start a run under its id, so that it is not deleted with that schedule.
+struct DisownWorkflow: GrainCommand {
+    typealias Reply = NoReply
+    var schedule: String
+}
+
 extension Turn {
     /// Makes this grain receive ``EraseData`` when a workflow is deleted. That does not happen when it expires.
     package mutating func register(asDependentOf workflow: String) throws {

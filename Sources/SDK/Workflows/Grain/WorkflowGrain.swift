@@ -110,6 +110,10 @@ public struct WorkflowGrain: Grain {
             try await grain.childDidEnd(end, &turn)
             return NoReply()
         }
+        Command(DisownWorkflow.self) { grain, command, _ in
+            grain.disown(from: command.schedule)
+            return NoReply()
+        }
         Command(DeliverSignal.self) { grain, signal, turn in
             try await grain.receive(signal, &turn)
             return NoReply()
@@ -230,6 +234,12 @@ public struct WorkflowGrain: Grain {
         guard let number = answer.requestID.split(atLast: "#").flatMap({ Int($0.tail) }),
             let step = pendingStep(number, ofKind: [.command, .query, .start])
         else { return }
+        if workflow.name == Schedule.name, step.kind == .start, case .failure(let error) = answer.outcome,
+            error.code == .conflict
+        {
+            let run = StepID(workflow: turn.key, number: number).childID
+            try turn.tell(DisownWorkflow(schedule: turn.key), to: WorkflowGrain.type, key: run)
+        }
         let result = answer.outcome.map { Payload(text: String(decoding: $0, as: UTF8.self), isJSON: true) }
         try await deliver(StepCompletion(step.name, at: turn.now, result), &turn)
     }

@@ -80,7 +80,11 @@ extension WorkflowGrain {
             // too.
             guard parent != workflow.parent || event.acceptedAt != workflow.acceptedAt else { return }
             let error = StoredError(OrchestraError(.conflict, "The id \"\(turn.key)\" belongs to another workflow."))
-            return try report(.failure(error), to: parent, &turn)
+            disown(from: parent.workflow)
+            // The sender is not this workflow's parent, so it must not learn who has contributed.
+            let end = StepEnded(step: parent.number, outcome: .failure(error))
+            try turn.tell(end, to: WorkflowGrain.type, key: parent.workflow)
+            return
         }
         try await create(event, command: nil, &turn)
     }
@@ -425,6 +429,15 @@ extension WorkflowGrain {
         case .everything: if workflow.isInternal { try delete(&turn) }
         case .user: break
         }
+    }
+
+    /// Keeps this workflow from being deleted with a workflow that has failed to start a child under its id.
+    ///
+    /// That workflow can have the id of this one's real parent, which has expired.
+    mutating func disown(from stranger: String) {
+        guard workflow.startedBy?.hasSameBytes(as: stranger) == true else { return }
+        workflow.startedBy = nil
+        workflow.parent = nil
     }
 
     /// Removes a workflow at the end of its retention.
