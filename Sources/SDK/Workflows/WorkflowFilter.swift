@@ -94,12 +94,11 @@ struct SearchAttributes {
 extension Caller {
     /// Returns the names of the other users who have asked for a tenant's work that runs under this identity.
     ///
-    /// An external account adds every user to whom it has been linked, so the users of other tenants are left out.
+    /// An external account adds every user to whom it has been linked, so users outside the tenant are left out.
     package func otherRequesterNames(in tenant: Tenant) -> [String] {
         fields.otherRequesters.compactMap { id in
             guard let user = Caller.userName(inRequesterID: id) else { return nil }
-            let isVisible = [tenant, .none].contains { id == Caller.requesterID(of: user, in: $0) }
-            return isVisible ? user : nil
+            return id == Caller.requesterID(of: user, in: tenant) ? user : nil
         }.sorted()
     }
 

@@ -62,7 +62,7 @@ public struct ApprovalRequest: Codable, Sendable, Hashable {
     /// The name of the user whose message or workflow led to the request, or `nil` for an anonymous caller.
     public var requester: String?
     /// The names of the other users who have contributed to the work, with a message, a signal, a reset or a fork. They
-    /// cannot approve the request either.
+    /// cannot approve the request either. Users outside the workflow's tenant are not listed.
     public var contributors: [String]
     /// For a tool call, the agent and the tool as `AGENT/TOOL`. The details are then the call's arguments.
     public var tool: String?

@@ -258,6 +258,14 @@ class TestChat(DeskCase):
         self.assert_refused(self.discord.press(approval, "Approve", second_account))
         self.assert_accepted(self.discord.press(approval, "Reject", self.lead))
 
+    def test_an_approver_does_not_see_an_accounts_users_without_a_tenant(self):
+        requester = self.new_user()
+        key = self.cluster.create_key("operator", "workflows:run")["key"]
+        self.link(requester, key)
+        order, _, approval = self.request_refund(requester)
+        assert self.pending_request(order)["contributors"] == []
+        self.assert_accepted(self.discord.press(approval, "Reject", self.lead))
+
     def test_the_answer_is_posted_again_if_its_draft_was_deleted(self):
         order, thread, approval = self.request_refund(self.new_user())
         [draft] = eventually("the draft is posted", lambda: self.answer_messages(thread))
