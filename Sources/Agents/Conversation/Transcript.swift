@@ -72,6 +72,8 @@ extension OrchestraClient {
     ) async throws(OrchestraError) -> [ConversationEntry] {
         let workflow = try countingLargeReplies().grain(WorkflowGrain.self, key: id)
         let run = TranscriptCache.Run(workflow: workflow.id, id: cache?.run ?? "")
+        // The cache can evict the entries while the caller still has them, so they count as if they had been fetched.
+        try await countLargeValue(size: cache?.transcripts.prefix(of: run).size ?? 0)
         var prefix = cache?.transcripts.prefix(of: run) ?? TranscriptCache.Prefix()
         var version: UInt64?
         while case let first = prefix.entries.count, first < count {

@@ -72,13 +72,23 @@ public struct OrchestraClient: Sendable {
         return client
     }
 
+    /// The size up to which the data that one request or task has read does not count, in bytes.
+    package static let uncountedSize = 256 << 10
+
+    /// Counts a value from a cache in the same way as ``countingLargeReplies(beyond:)`` counts a reply.
+    ///
+    /// - Throws: The errors of ``BlobMemoryBudget/Account/reserve(_:)``.
+    package func countLargeValue(size: Int) async throws(OrchestraError) {
+        if size > OrchestraClient.uncountedSize { try await blobAccount?.reserve(size) }
+    }
+
     /// Returns a client that counts the replies to its queries as it does blobs if their total is large.
     ///
     /// Use it for work that keeps what it reads, such as all pages of a transcript.
     ///
     /// - Parameter allowance: The total size in bytes up to which replies are not counted, so that ordinary work never
     ///   waits for memory.
-    package func countingLargeReplies(beyond allowance: Int = 256 << 10) -> OrchestraClient {
+    package func countingLargeReplies(beyond allowance: Int = OrchestraClient.uncountedSize) -> OrchestraClient {
         guard let blobAccount, !countsLargeReplies else { return self }
         var client = self
         client.handler = CountedReplies(next: handler, account: blobAccount, allowance: allowance)

@@ -22,4 +22,21 @@ import Testing
         #expect(cached.count <= 3)
         #expect(cached.last == runs.last)
     }
+
+    /// A task keeps the entries after the cache has evicted them, although they may not be in its prompt.
+    @Test func aCachedTranscriptCountsTowardTheMemoryOfItsTask() async throws {
+        var message = ChatMessage(.user, "")
+        message.name = String(repeating: "a", count: 500_000)
+        var prefix = TranscriptCache.Prefix()
+        let page = ListPage(elements: [ConversationEntry.correction(StoredMessage(message))], first: 0, count: 1)
+        try prefix.append(page: MessageCoding.encode(page))
+        let cache = TranscriptCache()
+        cache.store(prefix, of: TranscriptCache.Run(workflow: try GrainID(type: "workflow", key: "chat"), id: "run"))
+
+        var client = OrchestraClient.unconnected
+        client.blobAccount = BlobMemoryBudget.Account(
+            in: BlobMemoryBudget(limit: 10 << 20), tenant: .none, caller: .anonymous)
+        #expect(try await client.conversationEntries(1, in: "chat", cache: (cache, "run")).count == 1)
+        #expect(client.blobAccount?.size == prefix.size)
+    }
 }
