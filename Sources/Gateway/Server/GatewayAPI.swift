@@ -66,12 +66,13 @@ struct GatewayAPI: Sendable {
         let document = OpenAPIDocument(
             routes: routes.known, workflows: workflows, version: version, isOpen: routes.access.isOpen)
         // Few gateways are ever asked for the document, so it is derived on the first request.
-        let text = Mutex<[UInt8]?>(nil)
+        // All responses share its body.
+        let cached = Mutex<Response?>(nil)
         routes.get("/openapi.json", Endpoint(public: "openapi")) { _, _ in
-            text.withLock { text in
-                let bytes = text ?? document.json.jsonBytes
-                text = bytes
-                return Response.json(.ok, text: bytes)
+            cached.withLock { cached in
+                let response = cached ?? Response.json(.ok, text: document.json.jsonBytes)
+                cached = response
+                return response
             }
         }
     }

@@ -35,8 +35,8 @@ struct UnverifiedJWT: Sendable {
 /// The claims of the tokens whose signatures a key set has verified.
 ///
 /// A key verifies one signature at a time, for all tenants. Without this cache, each request of a busy caller would be
-/// ahead of the next request of every other caller. A changed key set starts with an empty cache, so a key that the issuer
-/// has withdrawn leaves no valid tokens behind.
+/// ahead of the next request of every other caller. A changed key set starts with an empty cache, so a key that the
+/// issuer has withdrawn leaves no valid tokens behind.
 private final class VerifiedTokens: Sendable {
     /// The total size of the tokens at which the cache is emptied, in bytes.
     private static let capacity = 4 << 20

@@ -10,7 +10,7 @@ package final class TokenIssuer: Sendable {
         var keys: JWKS?
         var triedAt: ContinuousClock.Instant?
         /// The key fetch in progress. All requests that need new keys share it.
-        var loading: Task<Void, Never>?
+        var loading: Promise<Void>?
     }
 
     /// The tolerated clock skew.
@@ -139,15 +139,21 @@ package final class TokenIssuer: Sendable {
     }
 
     private func refresh(after interval: Duration) async {
-        let loading = state.withLock { state -> Task<Void, Never>? in
+        let loading = state.withLock { state -> Promise<Void>? in
             if let loading = state.loading { return loading }
             if let last = state.triedAt, .now - last < interval { return nil }
             state.triedAt = .now
+            let loading = Promise<Void>()
+            state.loading = loading
             // The fetch has its own task, because the first caller may be cancelled while others still wait.
-            state.loading = Task { await reload() }
-            return state.loading
+            Task {
+                await reload()
+                loading.finish(.success(()))
+            }
+            return loading
         }
-        await loading?.value
+        // The only error is the cancellation, after which nothing uses the keys.
+        try? await loading?.value()
     }
 
     /// Fetches the issuer's keys, and keeps the cached keys if the fetch fails.

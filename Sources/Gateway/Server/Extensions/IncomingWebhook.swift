@@ -137,9 +137,8 @@ extension GatewayRoute {
         endpoint.requestBody = .json(API.UserData.self)
         endpoint.responseContents = [.binary]
         return GatewayRoute(.post, path: path, endpoint: endpoint) { request, context, gateway in
-            let bodies = gateway.services.bodies
-            try gateway.services.access.checkRate(of: context.peer)
-            return try await bodies.receive(request, context: context, upTo: bodies.limits.maximumInputSize) { body in
+            try gateway.services.access.checkRate(of: context.limitedAddress)
+            return try await gateway.services.bodies.receiveSigned(request, context: context) { body in
                 var webhook = IncomingWebhook(body: Array(buffer: body), headers: request.headers)
                 do {
                     webhook.idempotencyKey = shortDigest(of: path, try verifier.verify(webhook))
@@ -148,12 +147,14 @@ extension GatewayRoute {
                         .unauthorized, code: "unauthorized", detail: (error as? OrchestraError)?.message ?? "\(error)",
                         nextStep: "Check the signing secret and the sender's clock.")
                 }
+                return webhook
+            } use: { webhook in
                 let details: Logger.Metadata = [
                     "at": "\(path)", "from": "\(context.peer)", "delivery": "\(webhook.idempotencyKey)",
                 ]
                 gateway.logger.audit("webhook", by: .anonymous, workflow: nil, details)
                 let receipt = try gateway.cluster.grain(WebhookReceipt.self, key: webhook.idempotencyKey)
-                return try await receipt.handleOnce { [webhook] in try await handler(webhook) }.response
+                return try await receipt.handleOnce { try await handler(webhook) }.response
             }
         }
     }

@@ -75,27 +75,62 @@ struct RequestBodies: Sendable {
     func receive<Result>(
         _ request: Request, context: Routes.Context, upTo limit: Int, use: (ByteBuffer) async throws -> Result
     ) async throws -> Result {
-        let announced = request.headers[.contentLength].flatMap { Int($0) } ?? 0
-        guard announced <= limit else { throw tooLarge(announced, limit) }
+        let isAnnouncedAsLarge = request.announcedBodySize > limits.maximumBodySize
         let holder = context.holder
-        var body = ByteBuffer()
+        var ordinaryBytes = 0
         var largeBytes = 0
         defer {
-            byteLimiter.release(body.readableBytes - largeBytes, for: holder)
+            byteLimiter.release(ordinaryBytes, for: holder)
             if largeBytes > 0 { largeByteLimiter.release(largeBytes, for: holder) }
         }
-        for try await var chunk in request.body {
-            let size = body.readableBytes + chunk.readableBytes
-            guard size <= limit else { throw tooLarge(size, limit) }
-            let isLarge = max(size, announced) > limits.maximumBodySize
-            try RequestBodies.acquire(chunk.readableBytes, of: isLarge ? largeByteLimiter : byteLimiter, for: holder)
-            if isLarge { largeBytes += chunk.readableBytes }
-            if body.readableBytes == 0 { body = chunk } else { body.writeBuffer(&chunk) }
+        let body = try await collect(request, upTo: limit) { size in
+            if isAnnouncedAsLarge || ordinaryBytes + largeBytes + size > limits.maximumBodySize {
+                try RequestBodies.acquire(size, of: largeByteLimiter, for: holder)
+                largeBytes += size
+            } else {
+                try RequestBodies.acquire(size, of: byteLimiter, for: holder)
+                ordinaryBytes += size
+            }
+            context.memory?.transferInput(size: size)
         }
         try context.scope.didReceiveBody()
         // The request counts as in progress only after its body has arrived, so that a slow sender cannot block other
         // callers.
         return try await admit(context) { try await use(body) }
+    }
+
+    /// Reads a body whose signature is the only proof of its sender.
+    ///
+    /// Until `verify` has returned, the body counts only in its connection's memory. A stranger therefore cannot use up
+    /// the limits that known callers share.
+    func receiveSigned<Verified, Result>(
+        _ request: Request, context: Routes.Context, verify: (ByteBuffer) throws -> Verified,
+        use: (Verified) async throws -> Result
+    ) async throws -> Result {
+        let size: Int
+        let verified: Verified
+        do {
+            let body = try await collect(request, upTo: limits.maximumInputSize) { _ in }
+            size = body.readableBytes
+            verified = try verify(body)
+        }
+        try RequestBodies.acquire(size, of: byteLimiter, for: context.holder)
+        defer { byteLimiter.release(size, for: context.holder) }
+        context.memory?.transferInput(size: request.head.memorySize + size)
+        return try await admit(context) { try await use(verified) }
+    }
+
+    /// Joins the chunks of a body, and passes the size of each to `count` first.
+    private func collect(_ request: Request, upTo limit: Int, count: (Int) throws -> Void) async throws -> ByteBuffer {
+        guard request.announcedBodySize <= limit else { throw tooLarge(request.announcedBodySize, limit) }
+        var body = ByteBuffer()
+        for try await var chunk in request.body {
+            let size = body.readableBytes + chunk.readableBytes
+            guard size <= limit else { throw tooLarge(size, limit) }
+            try count(chunk.readableBytes)
+            if body.readableBytes == 0 { body = chunk } else { body.writeBuffer(&chunk) }
+        }
+        return body
     }
 
     private static func acquire(
@@ -275,6 +310,9 @@ extension GatewayLimits {
 }
 
 extension Request {
+    /// The value of `Content-Length`, or 0 if there is none.
+    fileprivate var announcedBodySize: Int { headers[.contentLength].flatMap { Int($0) } ?? 0 }
+
     /// Checks that the content type is JSON. This prevents cross-site request forgery, because browsers send this type
     /// across origins only after a CORS preflight.
     ///

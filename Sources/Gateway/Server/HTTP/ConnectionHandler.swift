@@ -20,6 +20,8 @@ import OrchestraTransport
 ///   connections share.
 /// - It keeps the receive buffers small. A connection keeps them while it is idle, and no budget counts them.
 /// - It prevents one address from using nearly all connections.
+/// - It counts requests and unsent responses in the connection's ``ConnectionMemory/Account``.
+/// - It closes the connection if the peer does not read its responses in time.
 ///
 /// The handler is confined to its channel's event loop.
 final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
@@ -30,6 +32,8 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
 
     /// An outbound event whose promise completes when the body parts before it have been written to the socket.
     struct BodySent {}
+    /// An outbound event that closes the connection without waiting for its responses to be sent.
+    struct Drop {}
 
     /// The time for which a peer may keep sending after a response with `Connection: close`.
     private static let lingerTimeout = TimeAmount.seconds(2)
@@ -46,12 +50,16 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     private static let receiveBufferSize = 16 << 10
     /// The number of reads in one round of the event loop, each of which has its own buffer.
     private static let readsPerRound: UInt = 2
+    /// The approximate memory of an unsent response apart from its body, in bytes.
+    private static let responseOverhead = 1 << 10
 
     private let maximumBodySize: Int
     private let bodyTimeout: Duration
     private let addresses: ConcurrencyLimiter
-    /// The peer's address, while the connection counts against that address's limit.
-    private var address: String?
+    private let input: UnparsedInputHandler
+    private let memory: ConnectionMemory.Account
+    /// Whether the connection counts against its address's limit.
+    private var isAdmitted = false
     private var closesAfterResponse = false
     private var isClosing = false
     private var isParserResponse = false
@@ -70,19 +78,25 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     private var lastBodyPart: EventLoopFuture<Void>?
     /// The number of responses that have not been completely sent.
     private var unsentResponses = 0
+    /// The timer that closes the connection if its write buffer stays full.
+    private var readTimer: Scheduled<Void>?
     /// The close operation to perform after all responses have been sent.
     private var closesWhenSent: CloseMode?
 
-    init(maximumBodySize: Int, bodyTimeout: Duration, addresses: ConcurrencyLimiter) {
-        self.maximumBodySize = maximumBodySize
-        self.bodyTimeout = bodyTimeout
+    init(
+        limits: HTTPPort.Limits, addresses: ConcurrencyLimiter, input: UnparsedInputHandler,
+        memory: ConnectionMemory.Account
+    ) {
+        maximumBodySize = limits.maximumBodySize
+        bodyTimeout = limits.bodyTimeout
         self.addresses = addresses
+        self.input = input
+        self.memory = memory
     }
 
     func channelActive(context: ChannelHandlerContext) {
-        let address = context.remoteAddress?.ipAddress ?? ""
-        guard addresses.acquire(for: ConcurrencyLimiter.Holder(address)) else { return context.close(promise: nil) }
-        self.address = address
+        isAdmitted = addresses.acquire(for: ConcurrencyLimiter.Holder(memory.address))
+        guard isAdmitted else { return context.close(promise: nil) }
         let allocator = AdaptiveRecvByteBufferAllocator(
             minimum: 64, initial: 2 << 10, maximum: ConnectionHandler.receiveBufferSize)
         // These fail only if the connection has already closed.
@@ -93,11 +107,13 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let part = unwrapInboundIn(data)
+        input.didParse(part.textSize)
         count(part, context: context)
         // Read and discard data after the last response, so that the peer is not reset before it reads the response.
         guard !isClosing, !hasTooManyChunks else { return }
         switch part {
         case .head(let head):
+            memory.addRequest(size: head.memorySize)
             isReceiving = true
             received = (chunks: 0, bytes: 0)
             isChunked = head.headerFields[.contentLength] == nil
@@ -107,9 +123,12 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
                 context.writeAndFlush(wrapOutboundOut(.head(HTTPResponse(status: .continue))), promise: nil)
             }
         case .body(let chunk):
+            memory.addBody(size: chunk.readableBytes)
             progress += chunk.readableBytes
             if progress >= ConnectionHandler.minimumProgress { resetBodyTimer() }
-        case .end: hasReceived()
+        case .end(let trailers):
+            if let trailers { memory.addBody(size: trailers.memorySize) }
+            hasReceived()
         }
         context.fireChannelRead(data)
     }
@@ -175,8 +194,9 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
         case .head(let head):
             if head.headerFields[.connection] == "close" { closesAfterResponse = true }
             context.write(data, promise: promise)
-        case .body:
+        case .body(let chunk):
             let sent = promise ?? context.eventLoop.makePromise()
+            countOutput(size: chunk.readableBytes, until: sent.futureResult)
             lastBodyPart = sent.futureResult
             context.write(data, promise: sent)
         case .end:
@@ -185,6 +205,7 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
                 context.write(wrapOutboundOut(.body(ConnectionHandler.unparsableBody)), promise: nil)
             }
             let sent = promise ?? context.eventLoop.makePromise()
+            countOutput(size: ConnectionHandler.responseOverhead, until: sent.futureResult)
             unsentResponses += 1
             sent.futureResult.assumeIsolated().whenComplete { _ in self.hasSent(context) }
             context.write(data, promise: sent)
@@ -192,9 +213,27 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
         }
     }
 
+    private func countOutput(size: Int, until sent: EventLoopFuture<Void>) {
+        memory.addOutput(size: size)
+        sent.whenComplete { [memory] _ in memory.removeOutput(size: size) }
+    }
+
+    func channelWritabilityChanged(context: ChannelHandlerContext) {
+        readTimer?.cancel()
+        if !context.channel.isWritable {
+            readTimer = context.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(bodyTimeout)) {
+                context.close(promise: nil)
+            }
+        }
+        context.fireChannelWritabilityChanged()
+    }
+
     func triggerUserOutboundEvent(context: ChannelHandlerContext, event: Any, promise: EventLoopPromise<Void>?) {
-        guard event is BodySent else { return context.triggerUserOutboundEvent(event, promise: promise) }
-        (lastBodyPart ?? context.eventLoop.makeSucceededVoidFuture()).cascade(to: promise)
+        switch event {
+        case is BodySent: (lastBodyPart ?? context.eventLoop.makeSucceededVoidFuture()).cascade(to: promise)
+        case is Drop: context.close(promise: promise)
+        default: context.triggerUserOutboundEvent(event, promise: promise)
+        }
     }
 
     private func hasSent(_ context: ChannelHandlerContext) {
@@ -243,9 +282,10 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
 
     func channelInactive(context: ChannelHandlerContext) {
         closeTimer?.cancel()
+        readTimer?.cancel()
         hasReceived()
-        if let address { addresses.release(for: ConcurrencyLimiter.Holder(address)) }
-        address = nil
+        if exchange(&isAdmitted, with: false) { addresses.release(for: ConcurrencyLimiter.Holder(memory.address)) }
+        memory.close()
         context.fireChannelInactive()
     }
 

@@ -19,7 +19,9 @@ package final class HTTPPort: Service {
         package var idleTimeout: Duration
         /// The largest declared body size that gets a `100 Continue` response, in bytes.
         package var maximumBodySize = 0
-        /// The timeout for receiving a request body.
+        /// The limit of the port's ``ConnectionMemory``, in bytes.
+        package var maximumConnectionMemory = 128 << 20
+        /// The timeout for receiving a request body, and for a client to read the responses that have been buffered.
         package var bodyTimeout = Duration.seconds(30)
         /// Whether a connection may have more than one request.
         package var keepsConnections = true
@@ -85,20 +87,12 @@ package final class HTTPPort: Service {
     /// - Throws: ``OrchestraError`` with `unavailable` if the address cannot be bound.
     package func run() async throws {
         let addresses = ConcurrencyLimiter(maximumCount: limits.maximumConnections)
-        let http = HTTP1Channel.Configuration(
-            additionalChannelHandlers: [
-                ConnectionHandler(
-                    maximumBodySize: self.limits.maximumBodySize, bodyTimeout: self.limits.bodyTimeout,
-                    addresses: addresses)
-            ],
-            idleTimeout: TimeAmount(limits.idleTimeout),
-            httpDecoderConfiguration: .init(
-                maxHeaderFieldSize: 16 << 10, maxHeaderListSize: 32 << 10, maxHeaderFieldCount: 100))
+        let budget = ConnectionMemory(limit: limits.maximumConnectionMemory, logger: logger)
         let application = Application(
             responder: responder,
-            server: HTTPServerBuilder { [tls] responder in
-                let channel = HTTP1Channel(responder: responder, configuration: http)
-                return tls.map { HTTPSChannel(base: channel, contexts: $0) } ?? channel
+            server: HTTPServerBuilder { [limits, tls] responder in
+                HTTPConnectionChannel(
+                    responder: responder, limits: limits, tls: tls, addresses: addresses, budget: budget)
             },
             configuration: ApplicationConfiguration(
                 address: .hostname(host, port: requestedPort), backlog: 4_096,
@@ -124,18 +118,4 @@ package final class HTTPPort: Service {
             throw error
         }
     }
-}
-
-/// HTTP/1.1 over TLS.
-private struct HTTPSChannel: ServerChildChannel {
-    let base: HTTP1Channel
-    let contexts: RenewedContexts<TLSContext>
-
-    func setup(channel: any Channel, logger: Logger) -> EventLoopFuture<HTTP1Channel.Value> {
-        channel.eventLoop.makeCompletedFuture {
-            try channel.pipeline.syncOperations.addHandler(TLSHandler(contexts.current))
-        }.flatMap { base.setup(channel: channel, logger: logger) }
-    }
-
-    func handle(value: HTTP1Channel.Value, logger: Logger) async { await base.handle(value: value, logger: logger) }
 }

@@ -5,7 +5,7 @@ import OrchestraCore
 import OrchestraGrains
 
 extension Response {
-    /// The size up to which a body does not count, in bytes. The connection's write buffer can hold as much.
+    /// The size up to which a body counts only in its connection's memory, in bytes.
     private static let negligibleSize = 64 << 10
 
     /// The size above which a JSON body is encoded while it is sent, in bytes.
@@ -14,14 +14,13 @@ extension Response {
     /// Counts a large body in an account, and keeps that account open until the client has read the body.
     ///
     /// - Parameters:
-    ///   - channel: The client's connection. It is closed if the client stops reading.
-    ///   - tenant: The tenant on whose threads a streamed body is produced.
+    ///   - context: The request's context. Its connection is closed if the client stops reading, and a streamed body is
+    ///     produced on its tenant's threads.
     ///   - method: The request's method.
     /// - Throws: ``OrchestraError`` if the tenant's unread responses have used up its memory. The code is `overloaded`
     ///   for a read, and `outcomeUnknown` for a request that may have had an effect.
     mutating func countUntilSent(
-        in account: BlobMemoryBudget.Account, on channel: any Channel, for tenant: Tenant,
-        method: HTTPRequest.Method
+        in account: BlobMemoryBudget.Account, context: Routes.Context, method: HTTPRequest.Method
     ) throws(OrchestraError) {
         // The body of a stream has no length, and counts its values when it loads them.
         if let length = body.contentLength {
@@ -36,10 +35,12 @@ extension Response {
             }
             guard !account.isEmpty else { return }
         }
-        body = ResponseBody(contentLength: body.contentLength) { [body] writer in
+        let tenant = context.caller.homeTenant
+        body = ResponseBody(contentLength: body.contentLength) {
+            [body, channel = context.channel, memory = context.memory] writer in
             defer { withExtendedLifetime(account) {} }
             // Only this task uses the writer, although it moves to other threads.
-            nonisolated(unsafe) let chunkedWriter = ChunkedWriter(base: writer, channel: channel)
+            nonisolated(unsafe) let chunkedWriter = ChunkedWriter(base: writer, channel: channel, memory: memory)
             // A smaller body with a length is already complete, and must not wait behind the tenant's other requests.
             let isComplete = body.contentLength.map { $0 <= Response.largeBodySize } ?? false
             let producer = isComplete ? .none : tenant
@@ -58,6 +59,7 @@ private struct ChunkedWriter: ResponseBodyWriter {
 
     var base: any ResponseBodyWriter
     let channel: any Channel
+    let memory: ConnectionMemory.Account?
 
     @concurrent mutating func write(_ buffer: ByteBuffer) async throws {
         var remaining = buffer
@@ -68,6 +70,9 @@ private struct ChunkedWriter: ResponseBodyWriter {
                 channel.close(promise: nil)
             }
             defer { timeout.cancel() }
+            // The tenant's account covers the chunk, so a slow download is not evicted.
+            memory?.removeOutput(size: chunk.readableBytes)
+            defer { memory?.addOutput(size: chunk.readableBytes) }
             try await base.write(chunk)
             try await channel.triggerUserOutboundEvent(ConnectionHandler.BodySent())
         }

@@ -33,13 +33,20 @@ struct PortResponder: HTTPResponder {
     }
 
     func respond(to request: Request, context: Context) async throws -> Response {
+        var response = try await handle(request, context: context)
+        // The HTTP decoder stops after a request for another protocol, so a later request would get no response.
+        let endsHTTP = request.method == .connect || request.headers.contains(.upgrade)
+        if !keepsConnections || endsHTTP { response.headers[.connection] = "close" }
+        return request.method == .head ? response.createHeadResponse() : response
+    }
+
+    private func handle(_ request: Request, context: Context) async throws -> Response {
         let start = ContinuousClock.now
         var response: Response
         // This check precedes every comparison with a text of the request, even with its path.
         guard !PortResponder.hasLongRunOfMarks(request) else {
             let detail = "The URL or a header has more than 30 combining marks in a row."
-            let refusal = Problem.invalid(detail, "Remove them.").response(path: "/")
-            return request.method == .head ? refusal.createHeadResponse() : refusal
+            return Problem.invalid(detail, "Remove them.").response(path: "/")
         }
         do {
             try browsers.check(request)
@@ -68,8 +75,7 @@ struct PortResponder: HTTPResponder {
         }
         metrics?.record(route: context.endpointPath ?? "none", status: response.status.code, took: .now - start)
         browsers.allow(request, &response)
-        if !keepsConnections { response.headers[.connection] = "close" }
-        return request.method == .head ? response.createHeadResponse() : response
+        return response
     }
 
     private static func hasLongRunOfMarks(_ request: Request) -> Bool {

@@ -24,6 +24,8 @@ package struct Routes {
         /// The request's audit line, or `nil` if the request is not audited.
         fileprivate(set) var audit: AuditLog.Entry?
         let channel: any Channel
+        /// The memory of the request's connection that no caller's limits count.
+        let memory = ConnectionMemory.Account.current
 
         init(source: ApplicationRequestContextSource) {
             coreContext = CoreRequestContextStorage(source: source)
@@ -35,13 +37,16 @@ package struct Routes {
         /// The address that the request came from.
         var peer: String { channel.remoteAddress?.ipAddress ?? "?" }
 
+        /// The name under which limits count the sender's address.
+        var limitedAddress: String { memory?.address ?? peer }
+
         /// The identity that travels with the request's work.
         var caller: Caller { principal.caller }
 
         /// The identity that per-caller limits apply to: the API key, the token's subject or the peer address, grouped
         /// by tenant.
         var holder: ConcurrencyLimiter.Holder {
-            ConcurrencyLimiter.Holder(caller.keyID ?? caller.ownerID ?? peer, group: caller.tenant)
+            ConcurrencyLimiter.Holder(caller.keyID ?? caller.ownerID ?? limitedAddress, group: caller.tenant)
         }
     }
 
@@ -171,7 +176,7 @@ package struct Routes {
             context.coreContext.endpointPath.value = endpoint.name
             guard !endpoint.scopes.isEmpty else { return try await handler(request, context) }
             do throws(Problem) {
-                let principal = try await access.authenticate(request.headers, from: context.peer)
+                let principal = try await access.authenticate(request.headers, from: context.limitedAddress)
                 context.scope = RequestScope(
                     principal, access: access, system: system, timeout: endpoint.lifetime.timeout)
                 // The rate limit comes first and is not audited, so that it also bounds a caller's audit lines.
@@ -183,6 +188,7 @@ package struct Routes {
                 audit?.logRejection(error, endpoint: endpoint, context: context)
                 throw error
             }
+            context.memory?.transferInput(size: request.head.memorySize)
             // If the gateway crashes before it responds, this line remains.
             context.audit?.write(status: "received")
             do {
@@ -190,8 +196,7 @@ package struct Routes {
                     try await handler(request, context)
                 }
                 if let account = context.scope.blobAccount {
-                    try response.countUntilSent(
-                        in: account, on: context.channel, for: context.caller.homeTenant, method: request.method)
+                    try response.countUntilSent(in: account, context: context, method: request.method)
                 }
                 context.audit?.write(status: "\(response.status.code)")
                 return response

@@ -8,7 +8,8 @@ import Testing
 /// Tests the routing and connection handling that all HTTP ports share.
 @Suite struct RoutesTests {
     private func withPort(
-        keepsConnections: Bool = true, idleTimeout: Duration = .seconds(10), _ body: (Int) async throws -> Void
+        keepsConnections: Bool = true, idleTimeout: Duration = .seconds(10),
+        configure: (inout HTTPPort.Limits) -> Void = { _ in }, _ body: (Int) async throws -> Void
     ) async throws {
         var routes = Routes()
         routes.page("/things") { Array("[]".utf8) }
@@ -17,8 +18,10 @@ import Testing
             Response.json(.ok, .object([("id", .string(context.parameters.get("id") ?? ""))]))
         }
         routes.get("/large", Endpoint(public: "large")) { _, _ in Response.json(.ok, text: SlowReader.text) }
+        routes.get("/never", Endpoint(public: "never")) { _, _ in try await Promise<Response>().value() }
         var limits = HTTPPort.Limits(maximumConnections: 8, idleTimeout: idleTimeout)
         limits.keepsConnections = keepsConnections
+        configure(&limits)
         let port = HTTPPort(host: "127.0.0.1", port: 0, limits: limits, routes: routes, logger: quiet)
         try await whileRunning(port) { try await body(port.boundPort()) }
     }
@@ -76,6 +79,67 @@ import Testing
         }
         let count = try await reader?.value ?? 0
         #expect(count > SlowReader.text.count)
+    }
+
+    @Test(arguments: ["GET /things ", "GET /things HTTP/1.1\r\nHost: localhost\r\nName:"])
+    func endlessSpaceInAHeadIsRefused(start: String) async throws {
+        try await withPort { port in
+            let connection = try await RawConnection(port: port)
+            defer { connection.close() }
+            let answer = try await connection.exchange(start + String(repeating: " ", count: 200_000))
+            #expect(answer.status == 400 && answer.member("code") == "invalidArgument")
+        }
+    }
+
+    /// Java's HTTP client and `curl --http2` ask for HTTP/2 in this way, and then reuse the connection if it is open.
+    @Test func aRefusedUpgradeClosesTheConnection() async throws {
+        try await withPort { port in
+            let connection = try await RawConnection(port: port)
+            defer { connection.close() }
+            let answer = try await connection.exchange(
+                "GET /things HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n")
+            #expect(answer.status == 200 && answer.headers["connection"] == "close")
+        }
+    }
+
+    @Test func aConnectionCanSendMoreThanTheLimitOfUnparsedInput() async throws {
+        try await withPort(configure: { $0.maximumConnectionMemory = 100_000 }) { port in
+            let connection = try await RawConnection(port: port)
+            defer { connection.close() }
+            let padding = String(repeating: " ", count: 15_000) + String(repeating: "a", count: 15_000)
+            for _ in 0..<20 {
+                let request = "GET /things HTTP/1.1\r\nHost: localhost\r\nName:\(padding)\r\n\r\n"
+                #expect(try await connection.exchange(request).status == 200)
+            }
+        }
+    }
+
+    /// The port shuts down only after the first request has ended, so that request must have been cancelled.
+    @Test func pipelinedRequestsCountTowardTheMemoryOfConnections() async throws {
+        try await withPort(configure: { $0.maximumConnectionMemory = 10_000 }) { port in
+            let connection = try await RawConnection(port: port)
+            connection.send(Array(String(repeating: "GET /never HTTP/1.1\r\nHost: localhost\r\n\r\n", count: 50).utf8))
+            try await eventually("the connection is evicted") { !connection.isOpen }
+            #expect(try await get(port, "/things").status == 200)
+        }
+    }
+
+    @Test func anUnreadResponseCountsTowardTheMemoryOfConnections() async throws {
+        try await withPort(configure: { $0.maximumConnectionMemory = 30 << 20 }) { port in
+            var second: Task<Int, any Error>?
+            let firstCount = try await SlowReader.read("/large", from: port, after: .seconds(3)) {
+                second = Task { try await SlowReader.read("/large", from: port, after: .zero) }
+            }
+            #expect(firstCount < SlowReader.text.count)
+            #expect(try await second?.value ?? 0 > SlowReader.text.count)
+        }
+    }
+
+    @Test func aClientThatDoesNotReadIsDisconnected() async throws {
+        try await withPort(configure: { $0.bodyTimeout = .milliseconds(200) }) { port in
+            let count = try await SlowReader.read("/large", from: port, after: .seconds(2))
+            #expect(count < SlowReader.text.count)
+        }
     }
 
     @Test func closesConnectionWhenKeepAliveIsDisabled() async throws {
