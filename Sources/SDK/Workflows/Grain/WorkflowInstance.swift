@@ -16,7 +16,7 @@ struct WorkflowInstance: Sendable {
     /// The step that has started this child workflow.
     var parent: StepID?
     /// The id of the parent or the schedule whose deletion deletes this workflow. Unlike ``parent``, it outlasts a
-    /// reset.
+    /// reset. It is empty, and so matches no workflow, once another workflow is known to have taken that id.
     var startedBy: String?
     var acceptedAt: Timestamp
     /// The time at which the current execution has started, or will start.

@@ -435,9 +435,7 @@ extension WorkflowGrain {
     ///
     /// That workflow can have the id of this one's real parent, which has expired.
     mutating func disown(from stranger: String) {
-        guard workflow.startedBy?.hasSameBytes(as: stranger) == true else { return }
-        workflow.startedBy = nil
-        workflow.parent = nil
+        if workflow.startedBy?.hasSameBytes(as: stranger) == true { workflow.startedBy = "" }
     }
 
     /// Removes a workflow at the end of its retention.
