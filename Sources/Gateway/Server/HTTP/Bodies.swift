@@ -109,6 +109,7 @@ struct RequestBodies: Sendable {
     ) async throws -> Result {
         let size: Int
         let verified: Verified
+        // The buffer is freed at the end of this block, so only its verified form remains while `use` runs.
         do {
             let body = try await collect(request, upTo: limits.maximumInputSize) { _ in }
             size = body.readableBytes

@@ -79,7 +79,7 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     /// The number of responses that have not been completely sent.
     private var unsentResponses = 0
     /// The timer that closes the connection if its write buffer stays full.
-    private var readTimer: Scheduled<Void>?
+    private var fullBufferTimer: Scheduled<Void>?
     /// The close operation to perform after all responses have been sent.
     private var closesWhenSent: CloseMode?
 
@@ -219,13 +219,18 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
-        readTimer?.cancel()
-        if !context.channel.isWritable {
-            readTimer = context.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(bodyTimeout)) {
-                context.close(promise: nil)
-            }
-        }
+        fullBufferTimer?.cancel()
+        if !context.channel.isWritable { watchFullBuffer(context) }
         context.fireChannelWritabilityChanged()
+    }
+
+    /// Closes the connection if its write buffer stays full and the peer reads none of it within the body timeout.
+    private func watchFullBuffer(_ context: ChannelHandlerContext) {
+        let earlierSize = context.bufferedSize
+        fullBufferTimer = context.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(bodyTimeout)) {
+            guard context.bufferedSize != earlierSize else { return context.close(promise: nil) }
+            self.watchFullBuffer(context)
+        }
     }
 
     func triggerUserOutboundEvent(context: ChannelHandlerContext, event: Any, promise: EventLoopPromise<Void>?) {
@@ -274,7 +279,7 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     /// Closes the connection if the peer stops reading the buffered data.
     private func watch(_ context: ChannelHandlerContext, unsent: Int) {
         closeTimer = context.eventLoop.assumeIsolated().scheduleTask(in: ConnectionHandler.stallTimeout) {
-            let left = (try? context.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? unsent
+            let left = context.bufferedSize ?? unsent
             guard left < unsent else { return context.close(promise: nil) }
             self.watch(context, unsent: left)
         }
@@ -282,7 +287,7 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
 
     func channelInactive(context: ChannelHandlerContext) {
         closeTimer?.cancel()
-        readTimer?.cancel()
+        fullBufferTimer?.cancel()
         hasReceived()
         if exchange(&isAdmitted, with: false) { addresses.release(for: ConcurrencyLimiter.Holder(memory.address)) }
         memory.close()
@@ -301,4 +306,9 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
         response.headers[.connection] = "close"
         return response
     }()
+}
+
+extension ChannelHandlerContext {
+    /// The number of bytes in the connection's write buffer, or `nil` if the connection has closed.
+    fileprivate var bufferedSize: Int? { try? channel.syncOptions?.getOption(.bufferedWritableBytes) }
 }

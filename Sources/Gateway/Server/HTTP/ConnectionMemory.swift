@@ -12,7 +12,7 @@ import Synchronization
 ///
 /// A refusal would let anyone fill the budget and keep others out. Instead, a full budget *evicts* connections. It
 /// begins with the address that holds the most, and with that address's connections that have made no progress for the
-/// longest time.
+/// longest time. A connection makes *progress* when its account shrinks.
 final class ConnectionMemory: Sendable {
     private struct Entry {
         var size: Int
@@ -27,10 +27,15 @@ final class ConnectionMemory: Sendable {
 
         /// Removes entries in the order of eviction until the total is at most `target`, and returns them.
         mutating func removeEntries(downTo target: Int) -> [Entry] {
+            // An entry's rank is what its address still holds when that entry is the address's next to be removed.
             var sizes: [String: Int] = [:]
-            for entry in entries.values { sizes[entry.address, default: 0] += entry.size }
-            let ranked = entries.map { (id: $0.key, entry: $0.value, share: sizes[$0.value.address] ?? 0) }
-                .sorted { $0.share != $1.share ? $0.share > $1.share : $0.entry.lastProgress < $1.entry.lastProgress }
+            var ranked: [(id: ObjectIdentifier, entry: Entry, rank: Int)] = []
+            for (id, entry) in entries.sorted(by: { $0.value.lastProgress > $1.value.lastProgress }) {
+                let rank = sizes[entry.address, default: 0] + entry.size
+                sizes[entry.address] = rank
+                ranked.append((id, entry, rank))
+            }
+            ranked.sort { $0.rank > $1.rank }
             var removed: [Entry] = []
             for (id, entry, _) in ranked where total > target {
                 entries[id] = nil
@@ -62,7 +67,8 @@ final class ConnectionMemory: Sendable {
             let id = ObjectIdentifier(account)
             let earlier = state.entries.removeValue(forKey: id)
             state.total += size - (earlier?.size ?? 0)
-            guard size > 0 else { return [] }
+            // An evicted connection is about to free its memory, and must not cause further evictions until then.
+            guard size > 0, !account.eviction.isResolved else { return [] }
             var entry = Entry(size: size, address: account.address, lastProgress: .now, eviction: account.eviction)
             if let earlier, size >= earlier.size { entry.lastProgress = earlier.lastProgress }
             state.entries[id] = entry
@@ -103,15 +109,17 @@ extension ConnectionMemory {
             /// The size of each request that has not been answered. The first one is being handled.
             var requests = Deque<Int>()
             var requestTotal = 0
-            /// The size of the unsent output, less the part that has been transferred.
             var unsent = 0
+            /// The size of the output that is being written and that a caller's limits cover.
+            var transferredOutput = 0
 
             /// The number of bytes that count against the budget.
             var size: Int {
-                let held = unparsed + requestTotal + max(unsent, 0)
+                let held = unparsed + requestTotal + max(unsent - transferredOutput, 0)
                 return switch phase {
                 case .open: max(held - Account.allowance, 0)
-                case .closed: held + Account.closedConnectionSize
+                // A known caller's limits cover a request that has been transferred completely.
+                case .closed: requestTotal == 0 ? 0 : held + Account.closedConnectionSize
                 case .ended: 0
                 }
             }
@@ -165,8 +173,11 @@ extension ConnectionMemory {
         /// Counts output that has been written to the connection.
         func addOutput(size: Int) { update { $0.unsent += size } }
 
-        /// Stops counting output, because it has been sent or its caller's limits cover it.
+        /// Stops counting output that has been sent.
         func removeOutput(size: Int) { update { $0.unsent -= size } }
+
+        /// Sets the size of the output that does not count, because its caller's limits cover it.
+        func setTransferredOutput(size: Int) { update { $0.transferredOutput = size } }
 
         // MARK: Lifecycle
 

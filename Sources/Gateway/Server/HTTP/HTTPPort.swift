@@ -21,7 +21,7 @@ package final class HTTPPort: Service {
         package var maximumBodySize = 0
         /// The limit of the port's ``ConnectionMemory``, in bytes.
         package var maximumConnectionMemory = 128 << 20
-        /// The timeout for receiving a request body, and for a client to read the responses that have been buffered.
+        /// The timeout for receiving a request body, and for a client to read from a full buffer of responses.
         package var bodyTimeout = Duration.seconds(30)
         /// Whether a connection may have more than one request.
         package var keepsConnections = true

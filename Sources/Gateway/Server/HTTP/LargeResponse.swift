@@ -71,8 +71,8 @@ private struct ChunkedWriter: ResponseBodyWriter {
             }
             defer { timeout.cancel() }
             // The tenant's account covers the chunk, so a slow download is not evicted.
-            memory?.removeOutput(size: chunk.readableBytes)
-            defer { memory?.addOutput(size: chunk.readableBytes) }
+            memory?.setTransferredOutput(size: chunk.readableBytes)
+            defer { memory?.setTransferredOutput(size: 0) }
             try await base.write(chunk)
             try await channel.triggerUserOutboundEvent(ConnectionHandler.BodySent())
         }

@@ -35,8 +35,9 @@ struct PortResponder: HTTPResponder {
     func respond(to request: Request, context: Context) async throws -> Response {
         var response = try await handle(request, context: context)
         // The HTTP decoder stops after a request for another protocol, so a later request would get no response.
-        let endsHTTP = request.method == .connect || request.headers.contains(.upgrade)
-        if !keepsConnections || endsHTTP { response.headers[.connection] = "close" }
+        let asksForUpgrade = request.method == .connect || request.headers.contains(.upgrade)
+        let refusesUpgrade = asksForUpgrade && response.status != .switchingProtocols
+        if !keepsConnections || refusesUpgrade { response.headers[.connection] = "close" }
         return request.method == .head ? response.createHeadResponse() : response
     }
 

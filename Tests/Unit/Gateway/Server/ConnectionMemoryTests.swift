@@ -51,6 +51,22 @@ import Testing
         #expect((20...31).contains(evictions(of: waiting).count { !$0 }))
     }
 
+    @Test func manyClosedConnectionsOfKnownCallersEvictNothing() {
+        let upload = account("proxy", kibibytes: 100)
+        let streams = (0..<100).map { _ in account("proxy", kibibytes: 1) }
+        for stream in streams {
+            stream.transferInput(size: 1 << 10)
+            stream.close()
+        }
+        #expect(!evictions(of: [upload] + streams).contains(true))
+    }
+
+    @Test func anEvictedConnectionCausesNoFurtherEvictions() {
+        let accounts = [account("proxy", kibibytes: 500), account("proxy", kibibytes: 600)]
+        accounts[0].close()
+        #expect(evictions(of: accounts) == [true, false])
+    }
+
     @Test func onlyTheRequestThatIsBeingHandledCanBeTransferred() {
         let connection = account("mallory", kibibytes: 1)
         connection.addRequest(size: 900 << 10)
