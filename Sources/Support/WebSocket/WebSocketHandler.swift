@@ -167,7 +167,6 @@ final class WebSocketHandler: ChannelDuplexHandler {
                 case .ping(let payload): write(.pong, payload: payload, promise: nil)
                 case .close(let status): close(status)
                 case nil:
-                    if input.readableBytes == 0 { input = ByteBuffer() } else { input.discardReadBytes() }
                     if let inputEnd { drop(inputEnd) }
                     return
                 }
@@ -178,6 +177,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
     }
 
     private func reserveBufferedInput() {
+        input.releaseUnusedStorage()
         let size = input.readableBytes + assembler.partialSize
         guard case .open = state, assembler.limiter?.setBufferedSize(size) == false else { return }
         close(WebSocket.Closed(code: 1_013, reason: "Too many messages are incomplete. Reconnect and try again."))

@@ -58,6 +58,35 @@ class TestConnectionMemory(ChannelCase):
         # The whole body is read before its signature is refused.
         assert request(self.cluster.gateway, "POST", WEBHOOK, "a" * 1_000_000)[0] == 401
 
+    def test_a_small_pipelined_body_does_not_keep_the_buffer_of_its_head(self):
+        mallory = self.user("mallory")
+        id = mallory.start("Tagged", {"attributes": {}, "waits": True})
+        head = f"GET /v1/workflows/{id}?wait=60s HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {mallory.key}"
+        padded = f"POST /none HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\nName:{' ' * 78_000}a\r\n\r\nb"
+        mallory.get(f"/v1/workflows/{id}")
+        before = self.gateway_memory()
+        for _ in range(300):
+            self.connect_tcp().sendall(f"{head}\r\n\r\n{padded * 3}".encode())
+            # The gateway reads the requests in the meantime.
+            mallory.get()
+        assert self.gateway_memory() - before < 300 * (200 << 10)
+
+    def test_a_socket_does_not_keep_the_buffer_of_its_largest_message(self):
+        mallory = self.user("mallory")
+        # These are a whole binary frame and the header of another one. Their masks are zeros.
+        frames = struct.pack(">BBQI", 0x82, 0xFF, 262_000, 0) + b"a" * 262_000
+        frames += struct.pack(">BBHI", 0x82, 0xFE, 999, 0)
+        upgrade = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec_WebSocket_Version": 13}
+        mallory.get()
+        before = self.gateway_memory()
+        for _ in range(300):
+            connection = self.begin_request(mallory, "GET /v1/ws", Sec_WebSocket_Key="A" * 22 + "==", **upgrade)
+            assert b" 101 " in connection.recv(4_096)
+            connection.sendall(frames)
+            while b"error" not in (received := connection.recv(4_096)):
+                assert received
+        assert self.gateway_memory() - before < 300 * (200 << 10)
+
     def test_requests_that_wait_for_verification_do_not_pile_up_after_their_connections(self):
         ada = self.user("ada")
         header = encode(json.dumps({"alg": "EdDSA", "padding": [[]] * 2_800}).encode())

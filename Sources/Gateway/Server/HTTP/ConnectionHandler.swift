@@ -4,6 +4,7 @@ import NIOCore
 import NIOHTTPTypes
 import OrchestraCore
 import OrchestraTransport
+import OrchestraWebSocket
 
 /// Handles the parts of an HTTP/1.1 connection that Hummingbird leaves to the application.
 ///
@@ -47,7 +48,7 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     /// The number of bytes that allow one more chunk.
     private static let bytesPerChunk = 512
     /// The maximum size of a receive buffer, in bytes.
-    private static let receiveBufferSize = 16 << 10
+    private static let receiveBufferSize = 8 << 10
     /// The number of reads in one round of the event loop, each of which has its own buffer.
     private static let readsPerRound: UInt = 2
     /// The approximate memory of an unsent response apart from its body, in bytes.
@@ -106,7 +107,7 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        let part = unwrapInboundIn(data)
+        var part = unwrapInboundIn(data)
         input.didParse(part.textSize)
         count(part, context: context)
         // Read and discard data after the last response, so that the peer is not reset before it reads the response.
@@ -122,7 +123,9 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
             {
                 context.writeAndFlush(wrapOutboundOut(.head(HTTPResponse(status: .continue))), promise: nil)
             }
-        case .body(let chunk):
+        case .body(var chunk):
+            chunk.releaseUnusedStorage()
+            part = .body(chunk)
             memory.addBody(size: chunk.readableBytes)
             progress += chunk.readableBytes
             if progress >= ConnectionHandler.minimumProgress { resetBodyTimer() }
@@ -130,7 +133,7 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
             if let trailers { memory.addBody(size: trailers.memorySize) }
             hasReceived()
         }
-        context.fireChannelRead(data)
+        context.fireChannelRead(wrapInboundOut(part))
     }
 
     /// Fails a body that has too many chunks, and drops the connection if the peer keeps sending them.

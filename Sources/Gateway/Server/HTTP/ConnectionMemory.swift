@@ -66,12 +66,13 @@ final class ConnectionMemory: Sendable {
         let evicted: [Entry] = state.withLock { state in
             let id = ObjectIdentifier(account)
             let earlier = state.entries.removeValue(forKey: id)
-            state.total += size - (earlier?.size ?? 0)
+            state.total -= earlier?.size ?? 0
             // An evicted connection is about to free its memory, and must not cause further evictions until then.
             guard size > 0, !account.eviction.isResolved else { return [] }
             var entry = Entry(size: size, address: account.address, lastProgress: .now, eviction: account.eviction)
             if let earlier, size >= earlier.size { entry.lastProgress = earlier.lastProgress }
             state.entries[id] = entry
+            state.total += size
             // Evict an eighth at once, so that sorting is rare.
             return state.total > limit ? state.removeEntries(downTo: limit / 8 * 7) : []
         }
@@ -147,7 +148,7 @@ extension ConnectionMemory {
 
         // MARK: Input
 
-        /// Sets the number of bytes that the HTTP decoder holds.
+        /// Sets the size of the HTTP decoder's buffer, in bytes.
         func setUnparsedSize(_ size: Int) { update { $0.unparsed = size } }
 
         /// Counts the head of a new request.

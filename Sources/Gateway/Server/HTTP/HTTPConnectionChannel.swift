@@ -95,6 +95,8 @@ final class UnparsedInputHandler: ChannelInboundHandler {
 
     private let memory: ConnectionMemory.Account
     private var size = 0
+    /// The largest size so far. The decoder's buffer does not shrink for as long as a single byte remains in it.
+    private var peakSize = 0
     private var latestReadSize = 0
     private var hasOverflowed = false
 
@@ -105,7 +107,10 @@ final class UnparsedInputHandler: ChannelInboundHandler {
         latestReadSize = unwrapInboundIn(data).readableBytes
         size += latestReadSize
         context.fireChannelRead(data)
-        memory.setUnparsedSize(size)
+        if size > peakSize {
+            peakSize = size
+            memory.setUnparsedSize(peakSize)
+        }
         guard size > UnparsedInputHandler.maximumSize else { return }
         hasOverflowed = true
         // The server responds to this error with 400, and closes the connection.

@@ -64,7 +64,8 @@ import Testing
     @Test func anEvictedConnectionCausesNoFurtherEvictions() {
         let accounts = [account("proxy", kibibytes: 500), account("proxy", kibibytes: 600)]
         accounts[0].close()
-        #expect(evictions(of: accounts) == [true, false])
+        accounts[0].end()
+        #expect(evictions(of: accounts + [account("proxy", kibibytes: 400)]) == [true, false, false])
     }
 
     @Test func onlyTheRequestThatIsBeingHandledCanBeTransferred() {

@@ -114,6 +114,19 @@ import Testing
         }
     }
 
+    /// The first bytes of the next request keep the buffer that a long head has enlarged.
+    @Test func theDecodersBufferCountsAfterItsRequestHasEnded() async throws {
+        try await withPort(idleTimeout: .hours(1), configure: { $0.maximumConnectionMemory = 100_000 }) { port in
+            let space = String(repeating: " ", count: 80_000)
+            let request = "GET /things HTTP/1.1\r\nHost: localhost\r\nName:\(space)a\r\n\r\nGET /th"
+            let first = try await RawConnection(port: port)
+            #expect(try await first.exchange(request).status == 200)
+            let second = try await RawConnection(port: port)
+            second.send(Array(request.utf8))
+            try await eventually("a connection is evicted") { !first.isOpen || !second.isOpen }
+        }
+    }
+
     /// The port shuts down only after the first request has ended, so that request must have been cancelled.
     @Test func pipelinedRequestsCountTowardTheMemoryOfConnections() async throws {
         try await withPort(configure: { $0.maximumConnectionMemory = 10_000 }) { port in
