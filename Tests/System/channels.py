@@ -3,6 +3,7 @@
 import base64
 import collections
 import contextlib
+import datetime
 import http.client
 import http.server
 import itertools
@@ -17,7 +18,9 @@ import scripted_model
 import standardwebhooks
 import websockets.sync.client
 from cases import ClusterCase
-from cryptography.hazmat.primitives.asymmetric import ed25519
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from running import DISCONNECTED, eventually, request
 
 RUN = "workflows:run"
@@ -31,6 +34,17 @@ def encode(data):
 
 def quote(text):
     return urllib.parse.quote(text, safe="")
+
+
+def write_certificate(folder):
+    """Writes a self-signed certificate for localhost, and returns the paths of the `certificate` and its `key`."""
+    key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name.from_rfc4514_string("CN=localhost")
+    now, day = datetime.datetime.now(datetime.UTC), datetime.timedelta(days=1)
+    certificate = x509.CertificateBuilder(name, name, key.public_key(), 1, now - day, now + day)
+    pem, files = serialization.Encoding.PEM, {part: folder / part for part in ("certificate", "key")}
+    files["certificate"].write_bytes(certificate.sign(key, hashes.SHA256()).public_bytes(pem))
+    files["key"].write_bytes(key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()))
+    return files
 
 
 class User:

@@ -23,6 +23,7 @@ package final class TLSHandler: ChannelDuplexHandler {
     }
 
     private let session: TLSSession
+    private let onInput: ((_ excessMemory: Int) -> Void)?
     private var phase = Phase.idle
     /// The writes that are waiting for the handshake or for a flush.
     private var writes = CircularBuffer<(bytes: ByteBuffer, promise: EventLoopPromise<Void>?)>()
@@ -36,8 +37,13 @@ package final class TLSHandler: ChannelDuplexHandler {
 
     /// Creates a handler. Throws ``TLSError`` if OpenSSL is out of memory.
     ///
-    /// - Parameter host: The name that the server's certificate must have. By default, the caller checks the names.
-    package init(_ context: TLSContext, host: String? = nil) throws(TLSError) {
+    /// - Parameters:
+    ///   - host: The name that the server's certificate must have. By default, the caller checks the names.
+    ///   - onInput: Receives ``TLSSession/excessMemory`` whenever input has been processed.
+    package init(
+        _ context: TLSContext, host: String? = nil, onInput: ((_ excessMemory: Int) -> Void)? = nil
+    ) throws(TLSError) {
+        self.onInput = onInput
         session = try TLSSession(context)
         if let host { try session.expect(host: host) }
     }
@@ -76,6 +82,7 @@ package final class TLSHandler: ChannelDuplexHandler {
             try session.receive(unwrapInboundIn(data))
             if phase == .handshaking { try performHandshake(context) }
             if phase == .open { try deliver(context) }
+            onInput?(session.excessMemory)
         } catch {
             fail(context, error)
         }

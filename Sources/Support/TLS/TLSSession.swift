@@ -5,6 +5,9 @@ import OrchestraCOpenSSL
 ///
 /// Pass bytes from the peer to ``receive(_:)``, and send the bytes from ``takeOutput(allocator:)`` to the peer. After
 /// an error, the only valid operation is to retrieve the output, which contains an alert.
+///
+/// A server's session fails if its peer keeps sending messages that carry no application data, such as requests to
+/// renegotiate. The application never sees those messages, so it could not limit them.
 package final class TLSSession {
     /// The result of ``read(into:)``.
     package enum ReadResult: Equatable, Sendable {
@@ -21,10 +24,27 @@ package final class TLSSession {
     /// The number of bytes to encrypt per call, which bounds the size of OpenSSL's output buffer.
     private static let writeLength = 4 * recordLength
 
+    /// The number of bytes that a client can send in a row without application data. The largest record fits.
+    private static let maximumControlInput = 20 << 10
+    /// The total number of bytes with which a server responds to a client's messages after the handshake.
+    private static let maximumControlOutput = 4 << 10
+    /// The size up to which a buffer keeps its storage when it is empty, and that an ordinary handshake has, in bytes.
+    private static let smallSize = 4 << 10
+    /// The memory that OpenSSL allocates for the largest `ClientHello` as soon as its length has arrived, in bytes.
+    private static let maximumHelloMemory = 176 << 10
+
     private let connection: OpaquePointer
+    private let side: TLSContext.Side
     // The connection owns and frees both buffers.
-    private let input: OpaquePointer
-    private let output: OpaquePointer
+    private var input: OpaquePointer
+    private var output: OpaquePointer
+    /// Whether the input buffer has held more than ``smallSize`` bytes.
+    private var isInputEnlarged = false
+    /// The number of bytes that have been received since the handshake or the latest application data.
+    private var controlInputSize = 0
+    private var controlOutputSize = 0
+    /// The number of bytes that were received until the handshake was complete.
+    private var handshakeSize: Int?
 
     /// Creates a session. Throws ``TLSError`` if OpenSSL is out of memory.
     package init(_ context: TLSContext) throws(TLSError) {
@@ -43,6 +63,7 @@ package final class TLSSession {
         case .server: SSL_set_accept_state(connection)
         }
         self.connection = connection
+        side = context.side
         self.input = input
         self.output = output
     }
@@ -58,6 +79,15 @@ package final class TLSSession {
         }
     }
 
+    /// The approximate memory that the peer has made the session use beyond that of an ordinary one, in bytes.
+    package var excessMemory: Int {
+        // OpenSSL keeps some parts of the handshake, such as the list of application protocols.
+        var size = max((handshakeSize ?? controlInputSize) - TLSSession.smallSize, 0)
+        if SSL_get_state(connection) == TLS_ST_SR_CLNT_HELLO { size += TLSSession.maximumHelloMemory }
+        if SSL_has_pending(connection) == 1 { size += TLSSession.recordLength }
+        return size
+    }
+
     // MARK: Ciphertext
 
     /// Buffers ciphertext that was received from the peer.
@@ -68,6 +98,21 @@ package final class TLSSession {
             bytes.isEmpty ? 1 : BIO_write_ex(input, bytes.baseAddress, bytes.count, &written)
         }
         if result != 1 { throw .last(.library, otherwise: "OpenSSL cannot buffer \(bytes.readableBytes) bytes") }
+        controlInputSize += bytes.readableBytes
+        if BIO_ctrl_pending(input) > TLSSession.smallSize { isInputEnlarged = true }
+    }
+
+    /// Checks the limits on the peer's input when all of it has been processed, and frees the storage that it took.
+    private func didProcessInput() throws(TLSError) {
+        let exceedsLimits =
+            controlInputSize > TLSSession.maximumControlInput || controlOutputSize > TLSSession.maximumControlOutput
+        guard side == .client || !exceedsLimits else {
+            throw TLSError(.connection, "the peer has sent too many messages without application data")
+        }
+        guard isInputEnlarged, BIO_ctrl_pending(input) == 0, let empty = BIO_new(BIO_s_mem()) else { return }
+        SSL_set0_rbio(connection, empty)
+        input = empty
+        isInputEnlarged = false
     }
 
     /// Removes and returns the bytes to send to the peer, or returns `nil` if there are none.
@@ -86,6 +131,10 @@ package final class TLSSession {
             var read = 0
             return BIO_read_ex(output, target.baseAddress, count, &read) == 1 ? read : 0
         }
+        // A buffer never shrinks, so an idle connection would keep the storage of its largest write.
+        guard count > TLSSession.smallSize, let empty = BIO_new(BIO_s_mem()) else { return }
+        SSL_set0_wbio(connection, empty)
+        output = empty
     }
 
     // MARK: Handshake
@@ -98,8 +147,13 @@ package final class TLSSession {
     package func performHandshake() throws(TLSError) -> Bool {
         ERR_clear_error()
         let result = SSL_do_handshake(connection)
-        if result == 1 { return true }
+        if result == 1 {
+            handshakeSize = handshakeSize ?? controlInputSize - BIO_ctrl_pending(input)
+            controlInputSize = 0
+            return true
+        }
         guard SSL_get_error(connection, result) == SSL_ERROR_WANT_READ else { throw failure() }
+        try didProcessInput()
         return false
     }
 
@@ -123,14 +177,21 @@ package final class TLSSession {
     package func read(into buffer: inout ByteBuffer) throws(TLSError) -> ReadResult {
         ERR_clear_error()
         var result: Int32 = 0
+        let earlierOutputSize = BIO_ctrl_pending(output)
         buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: TLSSession.recordLength) { target in
             var read = 0
             result = SSL_read_ex(connection, target.baseAddress, TLSSession.recordLength, &read)
             return result == 1 ? read : 0
         }
-        if result == 1 { return .bytes }
+        controlOutputSize += BIO_ctrl_pending(output) - earlierOutputSize
+        if result == 1 {
+            controlInputSize = 0
+            return .bytes
+        }
         switch SSL_get_error(connection, result) {
-        case SSL_ERROR_WANT_READ: return .needsInput
+        case SSL_ERROR_WANT_READ:
+            try didProcessInput()
+            return .needsInput
         case SSL_ERROR_ZERO_RETURN: return .closed
         default: throw failure()
         }

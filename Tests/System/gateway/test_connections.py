@@ -1,18 +1,25 @@
 """Tests that connections hold a bounded amount of a gateway's memory, even if their senders are not known."""
 
 import contextlib
+import hmac
+import itertools
 import json
 import select
 import socket
+import ssl
 import struct
 import urllib.parse
 
 import psutil
 import pytest
-from channels import ChannelCase, encode
+from channels import ChannelCase, encode, write_certificate
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from running import eventually, request
 
 WEBHOOK = "/sample/hooks/slack"
+# The types of TLS records.
+HANDSHAKE = 22
+APPLICATION_DATA = 23
 
 
 @pytest.mark.cluster(shared=False, settings={"extension.sample.secret": "whsec_" + "A" * 32, "gateway.rate": 100_000})
@@ -102,3 +109,58 @@ class TestConnectionMemory(ChannelCase):
                 break
         assert "held too much" in self.cluster.log("gateway-1")
         assert ada.get()
+
+
+class TLS12Client:
+    """A TLS 1.2 connection that can send records of any type, which Python's `ssl` module cannot."""
+
+    def __init__(self, connection, key_log):
+        context = ssl.create_default_context()
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.maximum_version = ssl.TLSVersion.TLSv1_2
+        context.set_ciphers("ECDHE-ECDSA-AES128-GCM-SHA256")
+        context.keylog_filename = key_log
+        incoming, outgoing, received = ssl.MemoryBIO(), ssl.MemoryBIO(), b""
+        session = context.wrap_bio(incoming, outgoing)
+        while not session.version():
+            with contextlib.suppress(ssl.SSLWantReadError):
+                session.do_handshake()
+                break
+            connection.sendall(outgoing.read())
+            data = connection.recv(4_096)
+            assert data
+            incoming.write(data)
+            received += data
+        client_random, master_secret = map(bytes.fromhex, key_log.read_text().split()[-2:])
+        keys = self.expand(master_secret, b"key expansion" + received[11:43] + client_random)
+        self.connection, self.cipher, self.salt = connection, AESGCM(keys[:16]), keys[32:36]
+        # The Finished message was record 0.
+        self.numbers = itertools.count(1)
+
+    @staticmethod
+    def expand(secret, seed):
+        """Returns the first 64 bytes of P_SHA256, as section 5 of RFC 5246 defines it."""
+        first = hmac.digest(secret, seed, "sha256")
+        second = hmac.digest(secret, first, "sha256")
+        return b"".join(hmac.digest(secret, block + seed, "sha256") for block in (first, second))
+
+    def send(self, kind, text):
+        number, prefix = struct.pack(">Q", next(self.numbers)), bytes([kind, 3, 3])
+        body = number + self.cipher.encrypt(self.salt + number, text, number + prefix + struct.pack(">H", len(text)))
+        self.connection.sendall(prefix + struct.pack(">H", len(body)) + body)
+
+
+def test_a_client_that_keeps_renegotiating_is_disconnected(clusters, tmp_path):
+    files = write_certificate(tmp_path)
+    cluster = clusters.start(partitions=2, settings={f"gateway.tls.{part}": file for part, file in files.items()})
+    address = urllib.parse.urlsplit(cluster.gateway)
+    # The timeout is shorter than the one after which the gateway closes any idle connection.
+    with socket.create_connection((address.hostname, address.port), 30) as connection:
+        client = TLS12Client(connection, tmp_path / "keys.log")
+        client.send(APPLICATION_DATA, b"GET /health/live HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        assert connection.recv(4_096)[0] == APPLICATION_DATA
+        # The gateway refuses each empty ClientHello with an alert, which no budget would count.
+        client.send(HANDSHAKE, b"\1\0\0\0" * 1_000)
+        with contextlib.suppress(ConnectionError):
+            while connection.recv(65_536):
+                pass

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import datetime
 import http.client
 import itertools
 import json
@@ -16,10 +15,7 @@ import time
 
 import pytest
 import websockets
-from channels import DECIDE, ChannelCase, Client, is_answer, open_socket
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
+from channels import DECIDE, ChannelCase, Client, is_answer, open_socket, write_certificate
 from running import DISCONNECTED, eventually, request
 
 ORIGIN = "https://desk.example.com"
@@ -281,12 +277,7 @@ class TestConnection(ChannelCase):
 
 
 def test_open_gateway_serves_wss(clusters, tmp_path):
-    key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name.from_rfc4514_string("CN=localhost")
-    now, day = datetime.datetime.now(datetime.UTC), datetime.timedelta(days=1)
-    certificate = x509.CertificateBuilder(name, name, key.public_key(), 1, now - day, now + day)
-    pem, files = serialization.Encoding.PEM, {part: tmp_path / part for part in ("certificate", "key")}
-    files["certificate"].write_bytes(certificate.sign(key, hashes.SHA256()).public_bytes(pem))
-    files["key"].write_bytes(key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()))
+    files = write_certificate(tmp_path)
     settings = {f"gateway.tls.{part}": file for part, file in files.items()}
     cluster = clusters.start(partitions=2, settings=settings)
     tls = {"ssl": ssl.create_default_context(cafile=files["certificate"]), "server_hostname": "localhost"}

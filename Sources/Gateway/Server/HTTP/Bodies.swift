@@ -117,7 +117,8 @@ struct RequestBodies: Sendable {
         }
         try RequestBodies.acquire(size, of: byteLimiter, for: context.holder)
         defer { byteLimiter.release(size, for: context.holder) }
-        context.memory?.transferInput(size: request.head.memorySize + size)
+        context.memory?.transferHead(size: request.head.memorySize)
+        context.memory?.transferInput(size: size)
         return try await admit(context) { try await use(verified) }
     }
 

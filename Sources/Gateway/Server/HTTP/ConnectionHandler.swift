@@ -229,9 +229,9 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
 
     /// Closes the connection if its write buffer stays full and the peer reads none of it within the body timeout.
     private func watchFullBuffer(_ context: ChannelHandlerContext) {
-        let earlierSize = context.bufferedSize
+        let earlierSize = context.bufferedSize ?? 0
         fullBufferTimer = context.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(bodyTimeout)) {
-            guard context.bufferedSize != earlierSize else { return context.close(promise: nil) }
+            guard let size = context.bufferedSize, size < earlierSize else { return context.close(promise: nil) }
             self.watchFullBuffer(context)
         }
     }

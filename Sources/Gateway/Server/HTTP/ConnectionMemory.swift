@@ -106,6 +106,7 @@ extension ConnectionMemory {
 
         private struct State {
             var phase = Phase.open
+            var session = 0
             var unparsed = 0
             /// The size of each request that has not been answered. The first one is being handled.
             var requests = Deque<Int>()
@@ -116,7 +117,7 @@ extension ConnectionMemory {
 
             /// The number of bytes that count against the budget.
             var size: Int {
-                let held = unparsed + requestTotal + max(unsent - transferredOutput, 0)
+                let held = session + unparsed + requestTotal + max(unsent - transferredOutput, 0)
                 return switch phase {
                 case .open: max(held - Account.allowance, 0)
                 // A known caller's limits cover a request that has been transferred completely.
@@ -148,6 +149,9 @@ extension ConnectionMemory {
 
         // MARK: Input
 
+        /// Sets the memory that the TLS session uses beyond that of an ordinary one, in bytes.
+        func setSessionSize(_ size: Int) { update { $0.session = size } }
+
         /// Sets the size of the HTTP decoder's buffer, in bytes.
         func setUnparsedSize(_ size: Int) { update { $0.unparsed = size } }
 
@@ -165,6 +169,10 @@ extension ConnectionMemory {
 
         /// Stops counting a part of the request that is being handled, because its caller's limits now cover it.
         func transferInput(size: Int) { update { $0.resizeRequest(at: 0, by: -size) } }
+
+        /// Stops counting the head of the request that is being handled, up to the size of an ordinary one. A caller's
+        /// limits count its requests, but not the sizes of their heads.
+        func transferHead(size: Int) { transferInput(size: min(size, Account.allowance)) }
 
         /// Stops counting the request that has been handled.
         func endRequest() { update { $0.requestTotal -= $0.requests.popFirst() ?? 0 } }

@@ -34,7 +34,10 @@ struct HTTPConnectionChannel: ServerChildChannel {
     func setup(channel: any Channel, logger: Logger) -> EventLoopFuture<Value> {
         let memory = ConnectionMemory.Account(in: budget, address: channel.remoteAddress?.limitedAddress ?? "")
         return channel.eventLoop.makeCompletedFuture {
-            if let tls { try channel.pipeline.syncOperations.addHandler(TLSHandler(tls.current)) }
+            if let tls {
+                let handler = try TLSHandler(tls.current) { memory.setSessionSize($0) }
+                try channel.pipeline.syncOperations.addHandler(handler)
+            }
             let input = UnparsedInputHandler(memory: memory)
             try channel.pipeline.syncOperations.addHandler(input)
             return httpChannel(input: NIOLoopBound(input, eventLoop: channel.eventLoop), memory: memory)

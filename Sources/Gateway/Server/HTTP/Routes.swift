@@ -188,7 +188,7 @@ package struct Routes {
                 audit?.logRejection(error, endpoint: endpoint, context: context)
                 throw error
             }
-            context.memory?.transferInput(size: request.head.memorySize)
+            context.memory?.transferHead(size: request.head.memorySize)
             // If the gateway crashes before it responds, this line remains.
             context.audit?.write(status: "received")
             do {

@@ -75,6 +75,15 @@ import Testing
         #expect(evictions(of: [connection, account("ada", kibibytes: 200)]) == [true, false])
     }
 
+    @Test func aLargeHeadStillCountsAfterItsSenderIsKnown() {
+        let streams = (0..<20).map { _ in
+            let stream = account("mallory", kibibytes: 90)
+            stream.transferHead(size: 90 << 10)
+            return stream
+        }
+        #expect(evictions(of: streams).contains(true))
+    }
+
     @Test func theRestOfAnAnsweredRequestDoesNotCount() {
         let connection = account("ada", kibibytes: 900)
         connection.endRequest()

@@ -18,6 +18,34 @@ import Testing
         #expect(try pair.client.readAll() == (ByteBuffer(string: "from the server"), .needsInput))
     }
 
+    /// A handshake record that has only the header of a `ClientHello` of 128 KiB.
+    private static let announcedHello = ByteBuffer(bytes: [0x16, 3, 1, 0, 4, 1, 2, 0, 0])
+
+    @Test func anOrdinarySessionHasNoExcessMemory() throws {
+        var pair = try SessionPair()
+        try pair.performHandshake()
+        try pair.server.receive(pair.client.write(String(repeating: "a", count: 200_000)))
+        #expect(try pair.server.readAll().0.readableBytes == 200_000)
+        #expect(pair.server.excessMemory == 0)
+    }
+
+    @Test func anAnnouncedClientHelloCountsBeforeItArrives() throws {
+        let server = try SessionPair().server
+        try server.receive(TLSSessionTests.announcedHello)
+        #expect(try !server.performHandshake())
+        #expect(server.excessMemory > 128 << 10)
+    }
+
+    @Test func aHandshakeCannotBeOfAnySize() throws {
+        let server = try SessionPair().server
+        let record = ByteBuffer(bytes: [0x16, 3, 1, 0x40, 0] + [UInt8](repeating: 0, count: 0x4000))
+        try server.receive(TLSSessionTests.announcedHello)
+        try server.receive(record)
+        #expect(try !server.performHandshake())
+        try server.receive(record)
+        #expect(throws: TLSError.self) { try server.performHandshake() }
+    }
+
     @Test func acceptsInputOneByteAtATime() throws {
         let pair = try SessionPair()
         var isClientDone = try pair.client.performHandshake()
