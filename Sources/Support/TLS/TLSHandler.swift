@@ -77,7 +77,8 @@ package final class TLSHandler: ChannelDuplexHandler {
     }
 
     package func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        guard phase != .ended else { return }
+        // OpenSSL would keep everything that follows `close_notify`, which RFC 8446 says to ignore.
+        guard phase != .ended, !hasPeerEnded else { return }
         do throws(TLSError) {
             try session.receive(unwrapInboundIn(data))
             if phase == .handshaking { try performHandshake(context) }
@@ -163,6 +164,7 @@ package final class TLSHandler: ChannelDuplexHandler {
         if text.readableBytes > 0 {
             hasDelivered = true
             isReadPending = false
+            text.releaseUnusedStorage()
             context.fireChannelRead(wrapInboundOut(text))
         }
         guard phase == .open else { return }

@@ -6,8 +6,8 @@ import OrchestraCOpenSSL
 /// Pass bytes from the peer to ``receive(_:)``, and send the bytes from ``takeOutput(allocator:)`` to the peer. After
 /// an error, the only valid operation is to retrieve the output, which contains an alert.
 ///
-/// A server's session fails if its peer keeps sending messages that carry no application data, such as requests to
-/// renegotiate. The application never sees those messages, so it could not limit them.
+/// A server's session fails if its peer keeps sending messages that carry no application data, such as key updates
+/// or renegotiations. The application never sees those messages, so it could not limit them.
 package final class TLSSession {
     /// The result of ``read(into:)``.
     package enum ReadResult: Equatable, Sendable {
@@ -26,14 +26,18 @@ package final class TLSSession {
 
     /// The number of bytes that a client can send in a row without application data. The largest record fits.
     private static let maximumControlInput = 20 << 10
-    /// The total number of bytes with which a server responds to a client's messages after the handshake.
-    private static let maximumControlOutput = 4 << 10
+    /// The number of key updates, renegotiations and alerts that a client can send regardless of its traffic.
+    private static let freeControlMessages = 64
+    /// The number of bytes of application data, in either direction, that allow one more such message.
+    private static let bytesPerControlMessage = 1 << 20
+    /// The memory that OpenSSL can keep for one byte of a handshake. It expands each entry of a list to a pointer.
+    private static let handshakeExpansion = 8
     /// The size up to which a buffer keeps its storage when it is empty, and that an ordinary handshake has, in bytes.
     private static let smallSize = 4 << 10
     /// The memory that OpenSSL allocates for the largest `ClientHello` as soon as its length has arrived, in bytes.
     private static let maximumHelloMemory = 176 << 10
 
-    private let connection: OpaquePointer
+    let connection: OpaquePointer
     private let side: TLSContext.Side
     // The connection owns and frees both buffers.
     private var input: OpaquePointer
@@ -42,7 +46,10 @@ package final class TLSSession {
     private var isInputEnlarged = false
     /// The number of bytes that have been received since the handshake or the latest application data.
     private var controlInputSize = 0
-    private var controlOutputSize = 0
+    /// The number of messages without application data that a server has received after the handshake.
+    private var controlMessageCount = 0
+    /// The number of bytes of application data in both directions.
+    private var trafficSize = 0
     /// The number of bytes that were received until the handshake was complete.
     private var handshakeSize: Int?
 
@@ -81,10 +88,12 @@ package final class TLSSession {
 
     /// The approximate memory that the peer has made the session use beyond that of an ordinary one, in bytes.
     package var excessMemory: Int {
-        // OpenSSL keeps some parts of the handshake, such as the list of application protocols.
-        var size = max((handshakeSize ?? controlInputSize) - TLSSession.smallSize, 0)
+        // OpenSSL keeps some parts of the handshake, such as the lists of algorithms and application protocols.
+        let handshakeExcess = max((handshakeSize ?? controlInputSize) - TLSSession.smallSize, 0)
+        var size = handshakeExcess * TLSSession.handshakeExpansion + BIO_ctrl_pending(input)
         if SSL_get_state(connection) == TLS_ST_SR_CLNT_HELLO { size += TLSSession.maximumHelloMemory }
-        if SSL_has_pending(connection) == 1 { size += TLSSession.recordLength }
+        let isReadingRecord = SSL_has_pending(connection) == 1 || String(cString: SSL_rstate_string(connection)) == "RB"
+        if isReadingRecord { size += TLSSession.recordLength }
         return size
     }
 
@@ -102,12 +111,14 @@ package final class TLSSession {
         if BIO_ctrl_pending(input) > TLSSession.smallSize { isInputEnlarged = true }
     }
 
-    /// Checks the limits on the peer's input when all of it has been processed, and frees the storage that it took.
+    private static var tooManyControlMessages: TLSError {
+        TLSError(.connection, "the peer has sent too many messages without application data")
+    }
+
+    /// Checks the size of the peer's input when all of it has been processed, and frees the storage that it took.
     private func didProcessInput() throws(TLSError) {
-        let exceedsLimits =
-            controlInputSize > TLSSession.maximumControlInput || controlOutputSize > TLSSession.maximumControlOutput
-        guard side == .client || !exceedsLimits else {
-            throw TLSError(.connection, "the peer has sent too many messages without application data")
+        guard side == .client || controlInputSize <= TLSSession.maximumControlInput else {
+            throw TLSSession.tooManyControlMessages
         }
         guard isInputEnlarged, BIO_ctrl_pending(input) == 0, let empty = BIO_new(BIO_s_mem()) else { return }
         SSL_set0_rbio(connection, empty)
@@ -150,11 +161,24 @@ package final class TLSSession {
         if result == 1 {
             handshakeSize = handshakeSize ?? controlInputSize - BIO_ctrl_pending(input)
             controlInputSize = 0
+            if side == .server { countControlMessages() }
             return true
         }
         guard SSL_get_error(connection, result) == SSL_ERROR_WANT_READ else { throw failure() }
         try didProcessInput()
         return false
+    }
+
+    /// Makes OpenSSL count the handshake messages and alerts that arrive from now on.
+    private func countControlMessages() {
+        // The session outlives its connection, so the callback does not need to retain it.
+        SSL_ctrl(connection, SSL_CTRL_SET_MSG_CALLBACK_ARG, 0, Unmanaged.passUnretained(self).toOpaque())
+        SSL_set_msg_callback(connection) { isSent, _, contentType, _, _, _, session in
+            guard isSent == 0, contentType == SSL3_RT_HANDSHAKE || contentType == SSL3_RT_ALERT, let session else {
+                return
+            }
+            Unmanaged<TLSSession>.fromOpaque(session).takeUnretainedValue().controlMessageCount += 1
+        }
     }
 
     /// The URIs in the subject alternative names of the peer's certificate. They are available after the handshake.
@@ -177,13 +201,13 @@ package final class TLSSession {
     package func read(into buffer: inout ByteBuffer) throws(TLSError) -> ReadResult {
         ERR_clear_error()
         var result: Int32 = 0
-        let earlierOutputSize = BIO_ctrl_pending(output)
-        buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: TLSSession.recordLength) { target in
+        trafficSize += buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: TLSSession.recordLength) { target in
             var read = 0
             result = SSL_read_ex(connection, target.baseAddress, TLSSession.recordLength, &read)
             return result == 1 ? read : 0
         }
-        controlOutputSize += BIO_ctrl_pending(output) - earlierOutputSize
+        let limit = TLSSession.freeControlMessages + trafficSize / TLSSession.bytesPerControlMessage
+        guard controlMessageCount <= limit else { throw TLSSession.tooManyControlMessages }
         if result == 1 {
             controlInputSize = 0
             return .bytes
@@ -201,6 +225,7 @@ package final class TLSSession {
     ///
     /// - Returns: The ciphertext to send, preceded by any pending output.
     package func write(_ bytes: ByteBuffer, allocator: ByteBufferAllocator) throws(TLSError) -> ByteBuffer {
+        trafficSize += bytes.readableBytes
         var rest = bytes
         var encrypted = allocator.buffer(capacity: bytes.readableBytes + bytes.readableBytes / 128 + 64)
         while let chunk = rest.readSlice(length: min(rest.readableBytes, TLSSession.writeLength)),

@@ -1,6 +1,7 @@
 import NIOCore
 import NIOWebSocket
 import OrchestraCore
+import OrchestraTLS
 
 /// Connects a ``WebSocket`` to its channel. The handler is confined to the channel's event loop.
 ///

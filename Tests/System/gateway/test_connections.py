@@ -18,6 +18,7 @@ from running import eventually, request
 
 WEBHOOK = "/sample/hooks/slack"
 # The types of TLS records.
+ALERT = 21
 HANDSHAKE = 22
 APPLICATION_DATA = 23
 
@@ -150,17 +151,36 @@ class TLS12Client:
         self.connection.sendall(prefix + struct.pack(">H", len(body)) + body)
 
 
-def test_a_client_that_keeps_renegotiating_is_disconnected(clusters, tmp_path):
-    files = write_certificate(tmp_path)
-    cluster = clusters.start(partitions=2, settings={f"gateway.tls.{part}": file for part, file in files.items()})
-    address = urllib.parse.urlsplit(cluster.gateway)
-    # The timeout is shorter than the one after which the gateway closes any idle connection.
-    with socket.create_connection((address.hostname, address.port), 30) as connection:
-        client = TLS12Client(connection, tmp_path / "keys.log")
-        client.send(APPLICATION_DATA, b"GET /health/live HTTP/1.1\r\nHost: localhost\r\n\r\n")
-        assert connection.recv(4_096)[0] == APPLICATION_DATA
+class TestTLS:
+    @pytest.fixture
+    def client(self, clusters, tmp_path):
+        """Starts a gateway that serves HTTPS, and returns a client that has received one response."""
+        files = write_certificate(tmp_path)
+        settings = {f"gateway.tls.{part}": file for part, file in files.items()}
+        self.cluster = clusters.start(partitions=2, settings=settings)
+        address = urllib.parse.urlsplit(self.cluster.gateway)
+        # The timeout is shorter than the one after which the gateway closes any idle connection.
+        with socket.create_connection((address.hostname, address.port), 30) as connection:
+            client = TLS12Client(connection, tmp_path / "keys.log")
+            client.send(APPLICATION_DATA, b"GET /health/live HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            assert connection.recv(4_096)[0] == APPLICATION_DATA
+            yield client
+
+    def test_input_after_the_end_of_a_session_takes_no_memory(self, client):
+        gateway = psutil.Process(self.cluster.pids()["gateway-1"])
+        before = peak = gateway.memory_info().rss
+        client.send(APPLICATION_DATA, b"GET /health/live HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
+        # This is the alert close_notify.
+        client.send(ALERT, b"\1\0")
+        with contextlib.suppress(ConnectionError):
+            for _ in range(100):
+                client.connection.sendall(bytes(1 << 20))
+                peak = max(peak, gateway.memory_info().rss)
+        assert peak - before < 30 << 20
+
+    def test_a_client_that_keeps_renegotiating_is_disconnected(self, client):
         # The gateway refuses each empty ClientHello with an alert, which no budget would count.
         client.send(HANDSHAKE, b"\1\0\0\0" * 1_000)
         with contextlib.suppress(ConnectionError):
-            while connection.recv(65_536):
+            while client.connection.recv(65_536):
                 pass

@@ -3,8 +3,8 @@ import Hummingbird
 import NIOCore
 import NIOHTTPTypes
 import OrchestraCore
+import OrchestraTLS
 import OrchestraTransport
-import OrchestraWebSocket
 
 /// Handles the parts of an HTTP/1.1 connection that Hummingbird leaves to the application.
 ///

@@ -46,6 +46,22 @@ import Testing
         #expect(throws: TLSError.self) { try server.performHandshake() }
     }
 
+    @Test func aClientCanUpdateItsKeysOnlyInProportionToItsTraffic() throws {
+        var pair = try SessionPair()
+        try pair.performHandshake()
+        func updateKeys(times: Int) throws {
+            for _ in 0..<times {
+                SSL_key_update(pair.client.connection, SSL_KEY_UPDATE_NOT_REQUESTED)
+                try pair.server.receive(pair.client.write("a"))
+                _ = try pair.server.readAll()
+            }
+        }
+        try updateKeys(times: 64)
+        _ = try pair.server.write(String(repeating: "a", count: 2 << 20))
+        try updateKeys(times: 2)
+        #expect(throws: TLSError.self) { try updateKeys(times: 1) }
+    }
+
     @Test func acceptsInputOneByteAtATime() throws {
         let pair = try SessionPair()
         var isClientDone = try pair.client.performHandshake()
