@@ -36,6 +36,7 @@ package final class TLSContext: Sendable {
         try check(copenssl_require_tls13(pointer), part: .library, otherwise: "OpenSSL does not support TLS 1.3")
         copenssl_release_buffers(pointer)
         copenssl_cache_no_sessions(pointer)
+        try allowOnlyFastKeyExchanges()
         try check(SSL_CTX_set_num_tickets(pointer, 0), part: .library, otherwise: "session tickets cannot be disabled")
         SSL_CTX_set_verify(pointer, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nil)
         try check(
@@ -66,6 +67,7 @@ package final class TLSContext: Sendable {
         try check(copenssl_require_tls12(pointer), part: .library, otherwise: "OpenSSL does not support TLS 1.2")
         copenssl_release_buffers(pointer)
         copenssl_cache_no_sessions(pointer)
+        try allowOnlyFastKeyExchanges()
         try check(
             SSL_CTX_use_certificate_chain_file(pointer, certificate), part: .certificate,
             otherwise: "the file contains no certificate")
@@ -94,6 +96,19 @@ package final class TLSContext: Sendable {
     }
 
     deinit { SSL_CTX_free(pointer) }
+
+    /// Replaces OpenSSL's default groups. They include large finite fields, with which one unauthenticated message
+    /// would occupy an event loop for a large part of a second.
+    private func allowOnlyFastKeyExchanges() throws(TLSError) {
+        let curves = "X25519:P-256:P-384"
+        // The post-quantum group needs OpenSSL 3.5.
+        if copenssl_set_groups(pointer, "X25519MLKEM768:" + curves) == 1 { return }
+        ERR_clear_error()
+        // A library in FIPS mode may not have X25519.
+        if copenssl_set_groups(pointer, curves) == 1 { return }
+        ERR_clear_error()
+        try check(copenssl_set_groups(pointer, "P-256:P-384"), part: .library, otherwise: "OpenSSL has no usable curve")
+    }
 
     private func useKey(_ path: String) throws(TLSError) {
         ERR_clear_error()

@@ -50,6 +50,8 @@ package final class TLSSession {
     private var controlMessageCount = 0
     /// The number of bytes of application data in both directions.
     private var trafficSize = 0
+    /// The limit on the client's records, if this is a server that accepts clients without a certificate.
+    private var recordCredit: RecordCredit?
     /// The number of bytes that were received until the handshake was complete.
     private var handshakeSize: Int?
 
@@ -161,7 +163,7 @@ package final class TLSSession {
         if result == 1 {
             handshakeSize = handshakeSize ?? controlInputSize - BIO_ctrl_pending(input)
             controlInputSize = 0
-            if side == .server { countControlMessages() }
+            if side == .server { countMessages() }
             return true
         }
         guard SSL_get_error(connection, result) == SSL_ERROR_WANT_READ else { throw failure() }
@@ -169,15 +171,19 @@ package final class TLSSession {
         return false
     }
 
-    /// Makes OpenSSL count the handshake messages and alerts that arrive from now on.
-    private func countControlMessages() {
+    /// Makes OpenSSL report the records, handshake messages and alerts that arrive from now on.
+    private func countMessages() {
+        if SSL_get_verify_mode(connection) == SSL_VERIFY_NONE { recordCredit = RecordCredit() }
         // The session outlives its connection, so the callback does not need to retain it.
         SSL_ctrl(connection, SSL_CTRL_SET_MSG_CALLBACK_ARG, 0, Unmanaged.passUnretained(self).toOpaque())
-        SSL_set_msg_callback(connection) { isSent, _, contentType, _, _, _, session in
-            guard isSent == 0, contentType == SSL3_RT_HANDSHAKE || contentType == SSL3_RT_ALERT, let session else {
-                return
+        SSL_set_msg_callback(connection) { isSent, _, contentType, _, _, _, pointer in
+            guard isSent == 0, let pointer else { return }
+            let session = Unmanaged<TLSSession>.fromOpaque(pointer).takeUnretainedValue()
+            switch contentType {
+            case SSL3_RT_HEADER: session.recordCredit?.countRecord()
+            case SSL3_RT_HANDSHAKE, SSL3_RT_ALERT: session.controlMessageCount += 1
+            default: break
             }
-            Unmanaged<TLSSession>.fromOpaque(session).takeUnretainedValue().controlMessageCount += 1
         }
     }
 
@@ -201,11 +207,14 @@ package final class TLSSession {
     package func read(into buffer: inout ByteBuffer) throws(TLSError) -> ReadResult {
         ERR_clear_error()
         var result: Int32 = 0
-        trafficSize += buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: TLSSession.recordLength) { target in
+        let size = buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: TLSSession.recordLength) { target in
             var read = 0
             result = SSL_read_ex(connection, target.baseAddress, TLSSession.recordLength, &read)
             return result == 1 ? read : 0
         }
+        trafficSize += size
+        recordCredit?.countData(size: size)
+        if recordCredit?.isExhausted == true { throw TLSError(.connection, "the peer has sent too many tiny records") }
         let limit = TLSSession.freeControlMessages + trafficSize / TLSSession.bytesPerControlMessage
         guard controlMessageCount <= limit else { throw TLSSession.tooManyControlMessages }
         if result == 1 {
@@ -226,6 +235,7 @@ package final class TLSSession {
     /// - Returns: The ciphertext to send, preceded by any pending output.
     package func write(_ bytes: ByteBuffer, allocator: ByteBufferAllocator) throws(TLSError) -> ByteBuffer {
         trafficSize += bytes.readableBytes
+        recordCredit?.countWrite()
         var rest = bytes
         var encrypted = allocator.buffer(capacity: bytes.readableBytes + bytes.readableBytes / 128 + 64)
         while let chunk = rest.readSlice(length: min(rest.readableBytes, TLSSession.writeLength)),

@@ -62,6 +62,41 @@ import Testing
         #expect(throws: TLSError.self) { try updateKeys(times: 1) }
     }
 
+    /// Returns a client without a certificate that offers the given groups, and a public server.
+    private func publicPair(groups: String = "X25519") throws -> SessionPair {
+        let client = try #require(SSL_CTX_new(TLS_client_method()))
+        try #require(copenssl_set_groups(client, groups) == 1 && copenssl_require_tls13(client) == 1)
+        let server = try withTemporaryDirectory { folder in
+            let files = try Certificates.cluster(in: folder)
+            return try TLSContext(publicCertificate: files.certificate, key: files.key)
+        }
+        return try SessionPair(client: TLSContext(.client, taking: client), server: server)
+    }
+
+    @Test(arguments: [("X25519", true), ("P-256", true), ("P-384", true), ("P-521", false), ("ffdhe8192", false)])
+    func aServerAcceptsOnlyFastKeyExchanges(group: String, isAccepted: Bool) throws {
+        var pair = try publicPair(groups: group)
+        let result = Result { try pair.performHandshake() }
+        #expect(pair.isServerDone == isAccepted, "\(result)")
+    }
+
+    @Test func aPublicServerLimitsTinyRecordsThatGetNoResponse() throws {
+        var pair = try publicPair()
+        try pair.performHandshake()
+        func send(_ text: String) throws {
+            try pair.server.receive(pair.client.write(text))
+            _ = try pair.server.readAll()
+        }
+        for _ in 0..<2_000 { try send(String(repeating: "a", count: 32)) }
+        for _ in 0..<2_000 {
+            try send("a")
+            _ = try pair.server.write("b")
+        }
+        #expect(throws: TLSError.self) {
+            for _ in 0..<10_000 { try send("a") }
+        }
+    }
+
     @Test func acceptsInputOneByteAtATime() throws {
         let pair = try SessionPair()
         var isClientDone = try pair.client.performHandshake()
