@@ -254,7 +254,7 @@ let package = Package(
                 "OrchestraMembershipNetwork",
                 "OrchestraModels", "OrchestraOperations", "OrchestraWebUI", "OrchestraRecords", "OrchestraSessions",
                 "OrchestraTLS", "OrchestraTransport", "OrchestraWebSocket", "OrchestraWorkflows", crypto, deque,
-                hummingbird, jwt, lifecycle, logging, metrics, nio, nioHTTP1,
+                heap, hummingbird, jwt, lifecycle, logging, metrics, nio, nioHTTP1, nioPosix,
             ], path: "Sources/Gateway/Server"),
         // Discord has no package access, so it can use only the API that applications have.
         .target(

@@ -105,19 +105,20 @@ public struct WebSocket: Sendable {
     /// The HTTP handlers stay in the pipeline, but they receive no more data and their output is discarded.
     ///
     /// - Parameters:
+    ///   - firstHTTPHandler: The type of the first handler that expects HTTP. The socket's handlers go before it.
     ///   - key: The request's `Sec-WebSocket-Key`.
     ///   - subprotocol: The subprotocol that the server has selected, if any.
     ///   - limiter: The limits of the client's input. By default, only the size of a message is limited.
     package static func accept(
-        _ channel: any Channel, key: String, subprotocol: String?, maximumMessageSize: Int, limiter: InputLimiter? = nil
+        _ channel: any Channel, before firstHTTPHandler: (some ChannelHandler & SendableMetatype).Type, key: String,
+        subprotocol: String?, maximumMessageSize: Int, limiter: InputLimiter? = nil
     ) async throws -> WebSocket {
         let response =
             ["HTTP/1.1 101 Switching Protocols", "Sec-WebSocket-Accept: \(acceptValue(for: key))"]
             + (subprotocol.map { ["Sec-WebSocket-Protocol: \($0)"] } ?? [])
         return try await channel.eventLoop.submit {
-            let tls = try? channel.pipeline.syncOperations.handler(type: TLSHandler.self)
-            return try WebSocket(
-                channel, at: tls.map { .after($0) } ?? .first,
+            try WebSocket(
+                channel, at: .before(channel.pipeline.syncOperations.handler(type: firstHTTPHandler)),
                 WebSocketHandler(.server, maximumMessageSize, limiter: limiter),
                 handshake: response)
         }.get()

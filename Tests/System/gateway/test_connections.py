@@ -1,4 +1,4 @@
-"""Tests that connections hold a bounded amount of a gateway's memory, even if their senders are not known."""
+"""Tests that connections take a bounded part of a gateway's memory and time, even if their senders are not known."""
 
 import contextlib
 import hmac
@@ -17,6 +17,8 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from running import eventually, request
 
 WEBHOOK = "/sample/hooks/slack"
+TINY_CHUNKS = b"POST /none HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n" + b"1\r\na\r\n" * 300
+TINY_REQUESTS = b"GET / HTTP/1.1\r\n\r\n" * 50
 # The types of TLS records.
 ALERT = 21
 HANDSHAKE = 22
@@ -110,6 +112,27 @@ class TestConnectionMemory(ChannelCase):
                 break
         assert "held too much" in self.cluster.log("gateway-1")
         assert ada.get()
+
+    @pytest.mark.parametrize("expensive", [TINY_CHUNKS, TINY_REQUESTS], ids=["chunks", "requests"])
+    def test_a_request_overtakes_the_expensive_input_of_another_address(self, expensive):
+        probe = b"GET /health/live HTTP/1.1\r\nHost: localhost\r\n\r\n"
+        connections = [self.connect_from("127.0.0.2") for _ in range(400)] + [self.connect_from("127.0.0.3")]
+        for connection in connections:
+            connection.sendall(probe)
+            assert b" 200 " in connection.recv(4_096)
+        *flood, victim = connections
+        gateway = psutil.Process(self.cluster.pids()["gateway-1"])
+        # All input has arrived when the gateway continues, and the victim's is the last.
+        gateway.suspend()
+        try:
+            for connection in flood:
+                connection.sendall(expensive)
+            victim.sendall(probe)
+        finally:
+            gateway.resume()
+        assert b" 200 " in victim.recv(4_096)
+        # A connection is readable when its input has had its turn.
+        assert len(select.select(flood, [], [], 0)[0]) < 150
 
 
 class TLS12Client:

@@ -106,6 +106,7 @@ extension ConnectionMemory {
 
         private struct State {
             var phase = Phase.open
+            var queued = 0
             var session = 0
             var unparsed = 0
             /// The size of each request that has not been answered. The first one is being handled.
@@ -117,7 +118,7 @@ extension ConnectionMemory {
 
             /// The number of bytes that count against the budget.
             var size: Int {
-                let held = session + unparsed + requestTotal + max(unsent - transferredOutput, 0)
+                let held = queued + session + unparsed + requestTotal + max(unsent - transferredOutput, 0)
                 return switch phase {
                 case .open: max(held - Account.allowance, 0)
                 // A known caller's limits cover a request that has been transferred completely.
@@ -148,6 +149,9 @@ extension ConnectionMemory {
         }
 
         // MARK: Input
+
+        /// Changes the size of the input that waits for the ``InputScheduler``, in bytes.
+        func changeQueuedSize(by change: Int) { update { $0.queued += change } }
 
         /// Sets the memory that the TLS session uses beyond that of an ordinary one, in bytes.
         func setSessionSize(_ size: Int) { update { $0.session = size } }

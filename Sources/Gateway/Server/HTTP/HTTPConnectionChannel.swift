@@ -30,10 +30,13 @@ struct HTTPConnectionChannel: ServerChildChannel {
     /// Limits the number of connections of each address.
     let addresses: ConcurrencyLimiter
     let budget: ConnectionMemory
+    let schedulers: InputSchedulers
 
     func setup(channel: any Channel, logger: Logger) -> EventLoopFuture<Value> {
         let memory = ConnectionMemory.Account(in: budget, address: channel.remoteAddress?.limitedAddress ?? "")
         return channel.eventLoop.makeCompletedFuture {
+            guard let scheduler = schedulers[channel.eventLoop] else { throw EventLoopError.unsupportedOperation }
+            try channel.pipeline.syncOperations.addHandler(ScheduledInputHandler(scheduler: scheduler, memory: memory))
             if let tls {
                 let handler = try TLSHandler(tls.current) { memory.setSessionSize($0) }
                 try channel.pipeline.syncOperations.addHandler(handler)

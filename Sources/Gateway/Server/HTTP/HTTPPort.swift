@@ -2,6 +2,7 @@ import Hummingbird
 import HummingbirdCore
 package import Logging
 import NIOCore
+import NIOPosix
 import OrchestraCore
 package import OrchestraTLS
 import OrchestraTransport
@@ -25,6 +26,10 @@ package final class HTTPPort: Service {
         package var bodyTimeout = Duration.seconds(30)
         /// Whether a connection may have more than one request.
         package var keepsConnections = true
+
+        /// The number of connections that one round of the event loop accepts, which can exceed the maximum by as many.
+        /// Rounds are long while the port is busy, so SwiftNIO's default would leave new clients in the backlog.
+        fileprivate var acceptsPerRound: UInt { UInt(max(maximumConnections / 256, 4)) }
 
         package init(maximumConnections: Int, idleTimeout: Duration) {
             self.maximumConnections = maximumConnections
@@ -86,25 +91,9 @@ package final class HTTPPort: Service {
     ///
     /// - Throws: ``OrchestraError`` with `unavailable` if the address cannot be bound.
     package func run() async throws {
-        let addresses = ConcurrencyLimiter(maximumCount: limits.maximumConnections)
-        let budget = ConnectionMemory(limit: limits.maximumConnectionMemory, logger: logger)
-        let application = Application(
-            responder: responder,
-            server: HTTPServerBuilder { [limits, tls] responder in
-                HTTPConnectionChannel(
-                    responder: responder, limits: limits, tls: tls, addresses: addresses, budget: budget)
-            },
-            configuration: ApplicationConfiguration(
-                address: .hostname(host, port: requestedPort), backlog: 4_096,
-                availableConnectionsDelegate: .maximum(limits.maximumConnections, logger: logger)),
-            onServerRunning: { [bound, requestedPort, onListening] channel in
-                let port = channel.localAddress?.port ?? requestedPort
-                onListening(port)
-                bound.finish(.success(port))
-            },
-            logger: logger)
         do {
-            try await application.run()
+            let group = MultiThreadedEventLoopGroup.singleton
+            try await InputSchedulers.run(on: group) { try await serve(on: group, schedulers: $0) }
         } catch let error as IOError {
             let failure = OrchestraError(
                 .unavailable, "Cannot listen for \(use) on \(host):\(requestedPort): \(error)",
@@ -117,5 +106,29 @@ package final class HTTPPort: Service {
             bound.finish(.failure(error))
             throw error
         }
+    }
+
+    private func serve(on group: some EventLoopGroup, schedulers: InputSchedulers) async throws {
+        let addresses = ConcurrencyLimiter(maximumCount: limits.maximumConnections)
+        let budget = ConnectionMemory(limit: limits.maximumConnectionMemory, logger: logger)
+        let application = Application(
+            responder: responder,
+            server: HTTPServerBuilder { [limits, tls] responder in
+                HTTPConnectionChannel(
+                    responder: responder, limits: limits, tls: tls, addresses: addresses, budget: budget,
+                    schedulers: schedulers)
+            },
+            configuration: ApplicationConfiguration(
+                address: .hostname(host, port: requestedPort), backlog: 4_096,
+                availableConnectionsDelegate: .maximum(limits.maximumConnections, logger: logger)),
+            onServerRunning: { [bound, requestedPort, onListening, limits] channel in
+                // This fails only if the listener has already closed.
+                _ = channel.setOption(.maxMessagesPerRead, value: limits.acceptsPerRound)
+                let port = channel.localAddress?.port ?? requestedPort
+                onListening(port)
+                bound.finish(.success(port))
+            },
+            eventLoopGroupProvider: .shared(group), logger: logger)
+        try await application.run()
     }
 }

@@ -64,8 +64,8 @@ extension Request {
             return response
         }
         let socket = try await WebSocket.accept(
-            context.channel, key: key, subprotocol: subprotocol, maximumMessageSize: maximumMessageSize,
-            limiter: limiter)
+            context.channel, before: UnparsedInputHandler.self, key: key, subprotocol: subprotocol,
+            maximumMessageSize: maximumMessageSize, limiter: limiter)
         // The socket has sent the real response. This one only gives the connection a task and a status in the metrics.
         return Response(
             status: .switchingProtocols,
