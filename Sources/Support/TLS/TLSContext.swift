@@ -68,6 +68,12 @@ package final class TLSContext: Sendable {
         copenssl_release_buffers(pointer)
         copenssl_cache_no_sessions(pointer)
         try allowOnlyFastKeyExchanges()
+        SSL_CTX_set_client_hello_cb(
+            pointer,
+            { connection, _, _ in
+                TLSSession.owner(of: connection)?.measureNameLists()
+                return SSL_CLIENT_HELLO_SUCCESS
+            }, nil)
         try check(
             SSL_CTX_use_certificate_chain_file(pointer, certificate), part: .certificate,
             otherwise: "the file contains no certificate")

@@ -32,6 +32,8 @@ package final class TLSSession {
     private static let bytesPerControlMessage = 1 << 20
     /// The memory that OpenSSL can keep for one byte of a handshake. It expands each entry of a list to a pointer.
     private static let handshakeExpansion = 8
+    /// The memory that OpenSSL can keep for one byte of a list of names. It expands each name to several objects.
+    private static let nameExpansion = 64
     /// The size up to which a buffer keeps its storage when it is empty, and that an ordinary handshake has, in bytes.
     private static let smallSize = 4 << 10
     /// The memory that OpenSSL allocates for the largest `ClientHello` as soon as its length has arrived, in bytes.
@@ -50,10 +52,10 @@ package final class TLSSession {
     private var controlMessageCount = 0
     /// The number of bytes of application data in both directions.
     private var trafficSize = 0
-    /// The limit on the client's records, if this is a server that accepts clients without a certificate.
-    private var recordCredit: RecordCredit?
     /// The number of bytes that were received until the handshake was complete.
     private var handshakeSize: Int?
+    /// The size of the lists of names in the client's hello, in bytes.
+    private var nameListSize = 0
 
     /// Creates a session. Throws ``TLSError`` if OpenSSL is out of memory.
     package init(_ context: TLSContext) throws(TLSError) {
@@ -75,6 +77,15 @@ package final class TLSSession {
         side = context.side
         self.input = input
         self.output = output
+        // The session outlives its connection, so the connection does not need to retain it.
+        guard SSL_set_ex_data(connection, 0, Unmanaged.passUnretained(self).toOpaque()) == 1 else {
+            throw .last(.library, otherwise: "OpenSSL is out of memory")
+        }
+    }
+
+    /// Returns the session that owns a connection, for use in OpenSSL's callbacks.
+    static func owner(of connection: OpaquePointer?) -> TLSSession? {
+        SSL_get_ex_data(connection, 0).map { Unmanaged<TLSSession>.fromOpaque($0).takeUnretainedValue() }
     }
 
     deinit { SSL_free(connection) }
@@ -93,6 +104,7 @@ package final class TLSSession {
         // OpenSSL keeps some parts of the handshake, such as the lists of algorithms and application protocols.
         let handshakeExcess = max((handshakeSize ?? controlInputSize) - TLSSession.smallSize, 0)
         var size = handshakeExcess * TLSSession.handshakeExpansion + BIO_ctrl_pending(input)
+        size += nameListSize * TLSSession.nameExpansion
         if SSL_get_state(connection) == TLS_ST_SR_CLNT_HELLO { size += TLSSession.maximumHelloMemory }
         let isReadingRecord = SSL_has_pending(connection) == 1 || String(cString: SSL_rstate_string(connection)) == "RB"
         if isReadingRecord { size += TLSSession.recordLength }
@@ -163,7 +175,7 @@ package final class TLSSession {
         if result == 1 {
             handshakeSize = handshakeSize ?? controlInputSize - BIO_ctrl_pending(input)
             controlInputSize = 0
-            if side == .server { countMessages() }
+            if side == .server { countControlMessages() }
             return true
         }
         guard SSL_get_error(connection, result) == SSL_ERROR_WANT_READ else { throw failure() }
@@ -171,19 +183,20 @@ package final class TLSSession {
         return false
     }
 
-    /// Makes OpenSSL report the records, handshake messages and alerts that arrive from now on.
-    private func countMessages() {
-        if SSL_get_verify_mode(connection) == SSL_VERIFY_NONE { recordCredit = RecordCredit() }
-        // The session outlives its connection, so the callback does not need to retain it.
-        SSL_ctrl(connection, SSL_CTRL_SET_MSG_CALLBACK_ARG, 0, Unmanaged.passUnretained(self).toOpaque())
-        SSL_set_msg_callback(connection) { isSent, _, contentType, _, _, _, pointer in
-            guard isSent == 0, let pointer else { return }
-            let session = Unmanaged<TLSSession>.fromOpaque(pointer).takeUnretainedValue()
-            switch contentType {
-            case SSL3_RT_HEADER: session.recordCredit?.countRecord()
-            case SSL3_RT_HANDSHAKE, SSL3_RT_ALERT: session.controlMessageCount += 1
-            default: break
-            }
+    /// Measures the certificate authorities and OCSP responders that the client lists. Call it during its hello.
+    func measureNameLists() {
+        for type in [TLSEXT_TYPE_certificate_authorities, TLSEXT_TYPE_status_request] {
+            var bytes: UnsafePointer<UInt8>?
+            var size = 0
+            if SSL_client_hello_get0_ext(connection, UInt32(type), &bytes, &size) == 1 { nameListSize += size }
+        }
+    }
+
+    /// Makes OpenSSL report the handshake messages and alerts that arrive from now on.
+    private func countControlMessages() {
+        SSL_set_msg_callback(connection) { isSent, _, contentType, _, _, connection, _ in
+            guard isSent == 0, contentType == SSL3_RT_HANDSHAKE || contentType == SSL3_RT_ALERT else { return }
+            TLSSession.owner(of: connection)?.controlMessageCount += 1
         }
     }
 
@@ -213,8 +226,6 @@ package final class TLSSession {
             return result == 1 ? read : 0
         }
         trafficSize += size
-        recordCredit?.countData(size: size)
-        if recordCredit?.isExhausted == true { throw TLSError(.connection, "the peer has sent too many tiny records") }
         let limit = TLSSession.freeControlMessages + trafficSize / TLSSession.bytesPerControlMessage
         guard controlMessageCount <= limit else { throw TLSSession.tooManyControlMessages }
         if result == 1 {
@@ -235,7 +246,6 @@ package final class TLSSession {
     /// - Returns: The ciphertext to send, preceded by any pending output.
     package func write(_ bytes: ByteBuffer, allocator: ByteBufferAllocator) throws(TLSError) -> ByteBuffer {
         trafficSize += bytes.readableBytes
-        recordCredit?.countWrite()
         var rest = bytes
         var encrypted = allocator.buffer(capacity: bytes.readableBytes + bytes.readableBytes / 128 + 64)
         while let chunk = rest.readSlice(length: min(rest.readableBytes, TLSSession.writeLength)),

@@ -80,21 +80,16 @@ import Testing
         #expect(pair.isServerDone == isAccepted, "\(result)")
     }
 
-    @Test func aPublicServerLimitsTinyRecordsThatGetNoResponse() throws {
+    @Test func theNamesInAClientHelloCountAsTheObjectsThatTheyBecome() throws {
         var pair = try publicPair()
+        for _ in 0..<500 {
+            let certificate = try #require(X509_new())
+            defer { X509_free(certificate) }
+            try #require(SSL_add1_to_CA_list(pair.client.connection, certificate) == 1)
+        }
         try pair.performHandshake()
-        func send(_ text: String) throws {
-            try pair.server.receive(pair.client.write(text))
-            _ = try pair.server.readAll()
-        }
-        for _ in 0..<2_000 { try send(String(repeating: "a", count: 32)) }
-        for _ in 0..<2_000 {
-            try send("a")
-            _ = try pair.server.write("b")
-        }
-        #expect(throws: TLSError.self) {
-            for _ in 0..<10_000 { try send("a") }
-        }
+        #expect(pair.isServerDone)
+        #expect(pair.server.excessMemory > 500 * 200)
     }
 
     @Test func acceptsInputOneByteAtATime() throws {
