@@ -6,8 +6,7 @@ import OrchestraCOpenSSL
 /// Pass bytes from the peer to ``receive(_:)``, and send the bytes from ``takeOutput(allocator:)`` to the peer. After
 /// an error, the only valid operation is to retrieve the output, which contains an alert.
 ///
-/// A server's session fails if its peer keeps sending messages that carry no application data, such as key updates
-/// or renegotiations. The application never sees those messages, so it could not limit them.
+/// A server's session fails if its peer exceeds the limits of ``ControlTraffic``.
 package final class TLSSession {
     /// The result of ``read(into:)``.
     package enum ReadResult: Equatable, Sendable {
@@ -24,12 +23,6 @@ package final class TLSSession {
     /// The number of bytes to encrypt per call, which bounds the size of OpenSSL's output buffer.
     private static let writeLength = 4 * recordLength
 
-    /// The number of bytes that a client can send in a row without application data. The largest record fits.
-    private static let maximumControlInput = 20 << 10
-    /// The number of key updates, renegotiations and alerts that a client can send regardless of its traffic.
-    private static let freeControlMessages = 64
-    /// The number of bytes of application data, in either direction, that allow one more such message.
-    private static let bytesPerControlMessage = 1 << 20
     /// The memory that OpenSSL can keep for one byte of a handshake. It expands each entry of a list to a pointer.
     private static let handshakeExpansion = 8
     /// The memory that OpenSSL can keep for one byte of a list of names. It expands each name to several objects.
@@ -46,12 +39,7 @@ package final class TLSSession {
     private var output: OpaquePointer
     /// Whether the input buffer has held more than ``smallSize`` bytes.
     private var isInputEnlarged = false
-    /// The number of bytes that have been received since the handshake or the latest application data.
-    private var controlInputSize = 0
-    /// The number of messages without application data that a server has received after the handshake.
-    private var controlMessageCount = 0
-    /// The number of bytes of application data in both directions.
-    private var trafficSize = 0
+    private var control = ControlTraffic()
     /// The number of bytes that were received until the handshake was complete.
     private var handshakeSize: Int?
     /// The size of the lists of names in the client's hello, in bytes.
@@ -102,7 +90,7 @@ package final class TLSSession {
     /// The approximate memory that the peer has made the session use beyond that of an ordinary one, in bytes.
     package var excessMemory: Int {
         // OpenSSL keeps some parts of the handshake, such as the lists of algorithms and application protocols.
-        let handshakeExcess = max((handshakeSize ?? controlInputSize) - TLSSession.smallSize, 0)
+        let handshakeExcess = max((handshakeSize ?? control.size) - TLSSession.smallSize, 0)
         var size = handshakeExcess * TLSSession.handshakeExpansion + BIO_ctrl_pending(input)
         size += nameListSize * TLSSession.nameExpansion
         if SSL_get_state(connection) == TLS_ST_SR_CLNT_HELLO { size += TLSSession.maximumHelloMemory }
@@ -121,19 +109,13 @@ package final class TLSSession {
             bytes.isEmpty ? 1 : BIO_write_ex(input, bytes.baseAddress, bytes.count, &written)
         }
         if result != 1 { throw .last(.library, otherwise: "OpenSSL cannot buffer \(bytes.readableBytes) bytes") }
-        controlInputSize += bytes.readableBytes
+        control.size += bytes.readableBytes
         if BIO_ctrl_pending(input) > TLSSession.smallSize { isInputEnlarged = true }
-    }
-
-    private static var tooManyControlMessages: TLSError {
-        TLSError(.connection, "the peer has sent too many messages without application data")
     }
 
     /// Checks the size of the peer's input when all of it has been processed, and frees the storage that it took.
     private func didProcessInput() throws(TLSError) {
-        guard side == .client || controlInputSize <= TLSSession.maximumControlInput else {
-            throw TLSSession.tooManyControlMessages
-        }
+        if side == .server { try control.checkSize() }
         guard isInputEnlarged, BIO_ctrl_pending(input) == 0, let empty = BIO_new(BIO_s_mem()) else { return }
         SSL_set0_rbio(connection, empty)
         input = empty
@@ -173,8 +155,8 @@ package final class TLSSession {
         ERR_clear_error()
         let result = SSL_do_handshake(connection)
         if result == 1 {
-            handshakeSize = handshakeSize ?? controlInputSize - BIO_ctrl_pending(input)
-            controlInputSize = 0
+            handshakeSize = handshakeSize ?? control.size - BIO_ctrl_pending(input)
+            control.size = 0
             if side == .server { countControlMessages() }
             return true
         }
@@ -196,7 +178,7 @@ package final class TLSSession {
     private func countControlMessages() {
         SSL_set_msg_callback(connection) { isSent, _, contentType, _, _, connection, _ in
             guard isSent == 0, contentType == SSL3_RT_HANDSHAKE || contentType == SSL3_RT_ALERT else { return }
-            TLSSession.owner(of: connection)?.controlMessageCount += 1
+            TLSSession.owner(of: connection)?.control.messageCount += 1
         }
     }
 
@@ -225,11 +207,10 @@ package final class TLSSession {
             result = SSL_read_ex(connection, target.baseAddress, TLSSession.recordLength, &read)
             return result == 1 ? read : 0
         }
-        trafficSize += size
-        let limit = TLSSession.freeControlMessages + trafficSize / TLSSession.bytesPerControlMessage
-        guard controlMessageCount <= limit else { throw TLSSession.tooManyControlMessages }
+        control.applicationDataSize += size
+        try control.checkMessageCount()
         if result == 1 {
-            controlInputSize = 0
+            control.size = 0
             return .bytes
         }
         switch SSL_get_error(connection, result) {
@@ -245,7 +226,7 @@ package final class TLSSession {
     ///
     /// - Returns: The ciphertext to send, preceded by any pending output.
     package func write(_ bytes: ByteBuffer, allocator: ByteBufferAllocator) throws(TLSError) -> ByteBuffer {
-        trafficSize += bytes.readableBytes
+        control.applicationDataSize += bytes.readableBytes
         var rest = bytes
         var encrypted = allocator.buffer(capacity: bytes.readableBytes + bytes.readableBytes / 128 + 64)
         while let chunk = rest.readSlice(length: min(rest.readableBytes, TLSSession.writeLength)),
