@@ -64,7 +64,7 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     private var closesAfterResponse = false
     private var isClosing = false
     private var isParserResponse = false
-    private var closeTimer: Scheduled<Void>?
+    private var lingerTimer: Scheduled<Void>?
     /// Whether a request has been only partly received.
     private var isReceiving = false
     /// The timer for the body timeout. It is set only if the body does not arrive together with the head.
@@ -79,8 +79,10 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     private var lastBodyPart: EventLoopFuture<Void>?
     /// The number of responses that have not been completely sent.
     private var unsentResponses = 0
-    /// The timer that closes the connection if its write buffer stays full.
-    private var fullBufferTimer: Scheduled<Void>?
+    /// Runs while the write buffer is full.
+    private let fullBufferTimer: StallTimer
+    /// Runs while the connection waits for its last responses to be sent.
+    private let closingTimer = StallTimer(timeout: ConnectionHandler.stallTimeout)
     /// The close operation to perform after all responses have been sent.
     private var closesWhenSent: CloseMode?
 
@@ -90,6 +92,7 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     ) {
         maximumBodySize = limits.maximumBodySize
         bodyTimeout = limits.bodyTimeout
+        fullBufferTimer = StallTimer(timeout: TimeAmount(limits.bodyTimeout))
         self.addresses = addresses
         self.input = input
         self.memory = memory
@@ -222,18 +225,8 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
-        fullBufferTimer?.cancel()
-        if !context.channel.isWritable { watchFullBuffer(context) }
+        if context.channel.isWritable { fullBufferTimer.stop() } else { fullBufferTimer.start(in: context) }
         context.fireChannelWritabilityChanged()
-    }
-
-    /// Closes the connection if its write buffer stays full and the peer reads none of it within the body timeout.
-    private func watchFullBuffer(_ context: ChannelHandlerContext) {
-        let earlierSize = context.bufferedSize ?? 0
-        fullBufferTimer = context.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(bodyTimeout)) {
-            guard let size = context.bufferedSize, size < earlierSize else { return context.close(promise: nil) }
-            self.watchFullBuffer(context)
-        }
     }
 
     func triggerUserOutboundEvent(context: ChannelHandlerContext, event: Any, promise: EventLoopPromise<Void>?) {
@@ -247,7 +240,7 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     private func hasSent(_ context: ChannelHandlerContext) {
         unsentResponses -= 1
         guard unsentResponses == 0 else { return }
-        closeTimer?.cancel()
+        closingTimer.stop()
         if isClosing {
             linger(context)
         } else if let mode = closesWhenSent {
@@ -257,7 +250,8 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
 
     private func linger(_ context: ChannelHandlerContext) {
         context.close(mode: .output, promise: nil)
-        closeTimer = context.eventLoop.assumeIsolated().scheduleTask(in: ConnectionHandler.lingerTimeout) {
+        lingerTimer?.cancel()
+        lingerTimer = context.eventLoop.assumeIsolated().scheduleTask(in: ConnectionHandler.lingerTimeout) {
             context.close(promise: nil)
         }
     }
@@ -265,7 +259,7 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
     private func closeSoon(_ context: ChannelHandlerContext) {
         isClosing = true
         context.flush()
-        if unsentResponses > 0 { watch(context, unsent: .max) }
+        if unsentResponses > 0 { closingTimer.start(in: context) }
     }
 
     func close(context: ChannelHandlerContext, mode: CloseMode, promise: EventLoopPromise<Void>?) {
@@ -276,21 +270,13 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
         if closesWhenSent != .all { closesWhenSent = mode }
         guard !isWatched else { return }
         context.flush()
-        watch(context, unsent: .max)
-    }
-
-    /// Closes the connection if the peer stops reading the buffered data.
-    private func watch(_ context: ChannelHandlerContext, unsent: Int) {
-        closeTimer = context.eventLoop.assumeIsolated().scheduleTask(in: ConnectionHandler.stallTimeout) {
-            let left = context.bufferedSize ?? unsent
-            guard left < unsent else { return context.close(promise: nil) }
-            self.watch(context, unsent: left)
-        }
+        closingTimer.start(in: context)
     }
 
     func channelInactive(context: ChannelHandlerContext) {
-        closeTimer?.cancel()
-        fullBufferTimer?.cancel()
+        lingerTimer?.cancel()
+        closingTimer.stop()
+        fullBufferTimer.stop()
         hasReceived()
         if exchange(&isAdmitted, with: false) { addresses.release(for: ConcurrencyLimiter.Holder(memory.address)) }
         memory.close()
@@ -309,9 +295,4 @@ final class ConnectionHandler: ChannelDuplexHandler, RemovableChannelHandler {
         response.headers[.connection] = "close"
         return response
     }()
-}
-
-extension ChannelHandlerContext {
-    /// The number of bytes in the connection's write buffer, or `nil` if the connection has closed.
-    fileprivate var bufferedSize: Int? { try? channel.syncOptions?.getOption(.bufferedWritableBytes) }
 }

@@ -435,6 +435,7 @@ extension WorkflowGrain {
     ///
     /// That workflow can have the id of this one's real parent, which has expired.
     mutating func disown(from stranger: String) {
+        // No workflow has an empty id. A `nil` would be read as the state of an earlier build, which means the parent.
         if workflow.startedBy?.hasSameBytes(as: stranger) == true { workflow.startedBy = "" }
     }
 

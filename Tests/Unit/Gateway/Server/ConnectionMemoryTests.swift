@@ -63,8 +63,8 @@ import Testing
 
     @Test func anEvictedConnectionCausesNoFurtherEvictions() {
         let accounts = [account("proxy", kibibytes: 500), account("proxy", kibibytes: 600)]
+        // Closing would make the account larger, and its task has not ended yet.
         accounts[0].close()
-        accounts[0].end()
         #expect(evictions(of: accounts + [account("proxy", kibibytes: 400)]) == [true, false, false])
     }
 

@@ -141,6 +141,7 @@ import Testing
         try await withPort(configure: { $0.maximumConnectionMemory = 30 << 20 }) { port in
             var second: Task<Int, any Error>?
             let firstCount = try await SlowReader.read("/large", from: port, after: .seconds(3)) {
+                // The callback cannot wait, so the test awaits this task below.
                 second = Task { try await SlowReader.read("/large", from: port, after: .zero) }
             }
             #expect(firstCount < SlowReader.text.count)
