@@ -31,6 +31,8 @@ package final class TLSSession {
     private static let smallSize = 4 << 10
     /// The memory that OpenSSL allocates for the largest `ClientHello` as soon as its length has arrived, in bytes.
     private static let maximumHelloMemory = 176 << 10
+    /// The index that OpenSSL reserves for the application's pointer in a connection's extra data.
+    private static let ownerIndex: Int32 = 0
 
     let connection: OpaquePointer
     private let side: TLSContext.Side
@@ -42,7 +44,7 @@ package final class TLSSession {
     private var control = ControlTraffic()
     /// The number of bytes that were received until the handshake was complete.
     private var handshakeSize: Int?
-    /// The size of the lists of names in the client's hello, in bytes.
+    /// The size of the lists of names in the client's hello, in bytes. After a retry, it includes both hellos.
     private var nameListSize = 0
 
     /// Creates a session. Throws ``TLSError`` if OpenSSL is out of memory.
@@ -66,14 +68,14 @@ package final class TLSSession {
         self.input = input
         self.output = output
         // The session outlives its connection, so the connection does not need to retain it.
-        guard SSL_set_ex_data(connection, 0, Unmanaged.passUnretained(self).toOpaque()) == 1 else {
+        guard SSL_set_ex_data(connection, TLSSession.ownerIndex, Unmanaged.passUnretained(self).toOpaque()) == 1 else {
             throw .last(.library, otherwise: "OpenSSL is out of memory")
         }
     }
 
     /// Returns the session that owns a connection, for use in OpenSSL's callbacks.
     static func owner(of connection: OpaquePointer?) -> TLSSession? {
-        SSL_get_ex_data(connection, 0).map { Unmanaged<TLSSession>.fromOpaque($0).takeUnretainedValue() }
+        SSL_get_ex_data(connection, ownerIndex).map { Unmanaged<TLSSession>.fromOpaque($0).takeUnretainedValue() }
     }
 
     deinit { SSL_free(connection) }

@@ -12,7 +12,7 @@ import Synchronization
 ///
 /// A refusal would let anyone fill the budget and keep others out. Instead, a full budget *evicts* connections. It
 /// begins with the address that holds the most, and with that address's connections that have made no progress for the
-/// longest time. A connection makes *progress* when its account shrinks.
+/// longest time. A connection makes *progress* when its account shrinks, unless input only leaves its queue.
 final class ConnectionMemory: Sendable {
     private struct Entry {
         var size: Int
@@ -62,7 +62,7 @@ final class ConnectionMemory: Sendable {
     }
 
     /// Sets the size of an account, and evicts connections if the total exceeds the limit.
-    private func resize(_ account: Account, to size: Int) {
+    private func resize(_ account: Account, to size: Int, canBeProgress: Bool) {
         let evicted: [Entry] = state.withLock { state in
             let id = ObjectIdentifier(account)
             let earlier = state.entries.removeValue(forKey: id)
@@ -70,7 +70,7 @@ final class ConnectionMemory: Sendable {
             // An evicted connection is about to free its memory, and must not cause further evictions until then.
             guard size > 0, !account.eviction.isResolved else { return [] }
             var entry = Entry(size: size, address: account.address, lastProgress: .now, eviction: account.eviction)
-            if let earlier, size >= earlier.size { entry.lastProgress = earlier.lastProgress }
+            if let earlier, size >= earlier.size || !canBeProgress { entry.lastProgress = earlier.lastProgress }
             state.entries[id] = entry
             state.total += size
             // Evict an eighth at once, so that sorting is rare.
@@ -151,7 +151,7 @@ extension ConnectionMemory {
         // MARK: Input
 
         /// Changes the size of the input that waits for the ``InputScheduler``, in bytes.
-        func changeQueuedSize(by change: Int) { update { $0.queued += change } }
+        func changeQueuedSize(by change: Int) { update(canBeProgress: false) { $0.queued += change } }
 
         /// Sets the memory that the TLS session uses beyond that of an ordinary one, in bytes.
         func setSessionSize(_ size: Int) { update { $0.session = size } }
@@ -200,11 +200,11 @@ extension ConnectionMemory {
         /// Records that the connection's task has ended, and returns everything to the budget.
         func end() { update { $0.phase = .ended } }
 
-        private func update(_ change: (inout State) -> Void) {
+        private func update(canBeProgress: Bool = true, _ change: (inout State) -> Void) {
             state.withLock { state in
                 let earlierSize = state.size
                 change(&state)
-                if state.size != earlierSize { budget.resize(self, to: state.size) }
+                if state.size != earlierSize { budget.resize(self, to: state.size, canBeProgress: canBeProgress) }
             }
         }
     }

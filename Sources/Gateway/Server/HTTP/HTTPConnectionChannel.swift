@@ -35,6 +35,7 @@ struct HTTPConnectionChannel: ServerChildChannel {
     func setup(channel: any Channel, logger: Logger) -> EventLoopFuture<Value> {
         let memory = ConnectionMemory.Account(in: budget, address: channel.remoteAddress?.limitedAddress ?? "")
         return channel.eventLoop.makeCompletedFuture {
+            // The server runs on the same event loops as the schedulers, so this does not fail.
             guard let scheduler = schedulers[channel.eventLoop] else { throw EventLoopError.unsupportedOperation }
             try channel.pipeline.syncOperations.addHandler(ScheduledInputHandler(scheduler: scheduler, memory: memory))
             if let tls {

@@ -27,8 +27,9 @@ package final class HTTPPort: Service {
         /// Whether a connection may have more than one request.
         package var keepsConnections = true
 
-        /// The number of connections that one round of the event loop accepts, which can exceed the maximum by as many.
-        /// Rounds are long while the port is busy, so SwiftNIO's default would leave new clients in the backlog.
+        /// The number of connections that one round of the event loop accepts. Rounds are long while the port is busy,
+        /// so SwiftNIO's default of 4 would leave new clients in the backlog. The port can exceed
+        /// ``maximumConnections`` by up to this number, which is therefore a small part of that maximum.
         fileprivate var acceptsPerRound: UInt { UInt(max(maximumConnections / 256, 4)) }
 
         package init(maximumConnections: Int, idleTimeout: Duration) {

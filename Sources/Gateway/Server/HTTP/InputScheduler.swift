@@ -1,6 +1,7 @@
 import DequeModule
 import NIOCore
 import NIOPosix
+import OrchestraCore
 
 #if canImport(Darwin)
     import Darwin
@@ -8,12 +9,13 @@ import NIOPosix
     import Glibc
 #endif
 
-/// Shares the time that an event loop spends on decrypting and parsing input among the addresses of a port's clients.
+/// Lets the addresses of a port's clients take turns at having their input decrypted and parsed on an event loop.
 ///
 /// By itself, an event loop processes the input of all readable connections before it does anything else. A client with
 /// many connections and expensive input, such as tiny TLS records or pipelined requests, would delay everyone.
 ///
 /// The scheduler allows a short *slice* of such work. Further input waits in an ``InputOrder`` for a later slice.
+/// Only waiting input begins a new slice, so even the input of a nearly idle port sometimes waits for a moment.
 ///
 /// The scheduler is confined to its event loop.
 final class InputScheduler {
@@ -53,6 +55,9 @@ final class InputScheduler {
         }
         if !waiting.isEmpty { requestSlice() }
     }
+
+    /// Discards the waiting input, whose handlers refer to this scheduler.
+    func stop() { waiting = InputOrder() }
 }
 
 /// Begins each slice of a scheduler when the process has caught up with the previous one.
@@ -69,12 +74,14 @@ private final class SliceTrigger: ChannelInboundHandler {
 
     init(pipe: any Channel) {
         scheduler = InputScheduler {
-            // The task does not wait for anything, so it needs no owner.
+            // The task does not wait for anything, so it needs no owner. It has the priority of the requests' tasks.
             Task(priority: .medium) { pipe.writeAndFlush(ByteBuffer(bytes: [0]), promise: nil) }
         }
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) { scheduler.runSlice() }
+
+    func handlerRemoved(context: ChannelHandlerContext) { scheduler.stop() }
 }
 
 /// The schedulers of a port, one for each event loop.
@@ -86,14 +93,18 @@ struct InputSchedulers: Sendable {
 
     /// Runs a scheduler on each event loop of a group until `body` returns.
     ///
-    /// - Throws: `IOError` if the process cannot open a pipe, or the error of `body`.
+    /// - Throws: ``OrchestraError`` with `unavailable` if the process cannot open a pipe, or the error of `body`.
     static func run(on group: some EventLoopGroup, _ body: (InputSchedulers) async throws -> Void) async throws {
         var result = InputSchedulers()
         var pipes: [any Channel] = []
         defer { for pipe in pipes { pipe.close(promise: nil) } }
         for eventLoop in group.makeIterator() {
             var ends: [CInt] = [-1, -1]
-            guard pipe(&ends) == 0 else { throw IOError(errnoCode: errno, reason: "pipe") }
+            guard pipe(&ends) == 0 else {
+                throw OrchestraError(
+                    .unavailable, "Cannot open a pipe: \(String(cString: strerror(errno)))",
+                    nextStep: "Raise the limit on open files with ulimit -n.")
+            }
             for end in ends { _ = fcntl(end, F_SETFD, FD_CLOEXEC) }
             let channel = try await NIOPipeBootstrap(group: eventLoop)
                 .takingOwnershipOfDescriptors(input: ends[0], output: ends[1]).get()
@@ -122,10 +133,11 @@ final class ScheduledInputHandler: ChannelDuplexHandler {
     private var context: ChannelHandlerContext?
     /// The input that is waiting. It can be long, because a channel reads everything when its peer stops sending.
     private var buffers = Deque<ByteBuffer>()
-    /// Whether a later handler has asked for more input while some was waiting.
+    /// Whether a later handler has asked for more input while some was waiting. It had not seen the waiting input then,
+    /// so its backpressure begins one read late.
     private var isReadDeferred = false
-    /// Whether the peer has stopped sending while some of its input was waiting.
-    private var isEndDeferred = false
+    /// The events that must not overtake the waiting input, such as its end or the start of a graceful shutdown.
+    private var deferredEvents: [Any] = []
 
     init(scheduler: InputScheduler, memory: ConnectionMemory.Account) {
         self.scheduler = scheduler
@@ -133,11 +145,15 @@ final class ScheduledInputHandler: ChannelDuplexHandler {
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        guard !scheduler.isAvailable else { return scheduler.process { context.fireChannelRead(data) } }
+        if scheduler.isAvailable { return scheduler.process { context.fireChannelRead(data) } }
         let buffer = unwrapInboundIn(data)
         buffers.append(buffer)
         memory.changeQueuedSize(by: buffer.readableBytes)
         scheduler.enqueue(self, size: buffer.readableBytes, from: memory.address)
+    }
+
+    func channelReadComplete(context: ChannelHandlerContext) {
+        if buffers.isEmpty { context.fireChannelReadComplete() }
     }
 
     /// Passes the oldest waiting buffer to the next handler, unless the connection has closed.
@@ -147,7 +163,7 @@ final class ScheduledInputHandler: ChannelDuplexHandler {
         context.fireChannelRead(wrapInboundOut(buffer))
         context.fireChannelReadComplete()
         guard buffers.isEmpty else { return }
-        if exchange(&isEndDeferred, with: false) { context.fireUserInboundEventTriggered(ChannelEvent.inputClosed) }
+        for event in exchange(&deferredEvents, with: []) { context.fireUserInboundEventTriggered(event) }
         if exchange(&isReadDeferred, with: false) { context.read() }
     }
 
@@ -156,18 +172,15 @@ final class ScheduledInputHandler: ChannelDuplexHandler {
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        if case ChannelEvent.inputClosed = event, !buffers.isEmpty {
-            isEndDeferred = true
-        } else {
-            context.fireUserInboundEventTriggered(event)
-        }
+        if buffers.isEmpty { context.fireUserInboundEventTriggered(event) } else { deferredEvents.append(event) }
     }
 
     func channelInactive(context: ChannelHandlerContext) {
+        // As in TCP, a reset discards unprocessed input. Otherwise a client could use it to skip the queue.
         memory.changeQueuedSize(by: -buffers.reduce(0) { $0 + $1.readableBytes })
         buffers = []
         isReadDeferred = false
-        isEndDeferred = false
+        deferredEvents = []
         context.fireChannelInactive()
     }
 

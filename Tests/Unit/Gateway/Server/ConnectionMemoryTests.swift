@@ -30,6 +30,8 @@ import Testing
         let stalled = account("proxy", kibibytes: 400)
         upload.transferInput(size: 1)
         // More input is no progress.
+        stalled.changeQueuedSize(by: 1)
+        stalled.changeQueuedSize(by: -1)
         stalled.addBody(size: 1)
         #expect(evictions(of: [upload, stalled, account("proxy", kibibytes: 400)]) == [false, true, false])
     }

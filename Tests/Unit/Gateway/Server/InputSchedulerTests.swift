@@ -64,6 +64,14 @@ import Testing
         #expect(fixture.reads.count == 1)
     }
 
+    @Test func aGracefulShutdownDoesNotOvertakeAQueuedRequest() throws {
+        let fixture = Fixture()
+        try fixture.connection.writeInbound(ByteBuffer(string: "request"))
+        fixture.connection.pipeline.fireUserInboundEventTriggered(ChannelShouldQuiesceEvent())
+        fixture.runSlices()
+        #expect(fixture.recorder.events == ["request", "\(ChannelShouldQuiesceEvent())"])
+    }
+
     @Test func theInputOfAClosedConnectionIsDiscarded() throws {
         let fixture = Fixture()
         try fixture.connection.writeInbound(ByteBuffer(string: "late"))
