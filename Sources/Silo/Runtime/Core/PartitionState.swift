@@ -40,8 +40,12 @@ package struct PartitionState: Sendable {
     /// The queue of scheduled work. The grain records and the ``ReplyLog`` determine which timers exist. When a timer
     /// is cancelled, rescheduled or fired, its old entry stays in the queue. That entry is skipped when it is due.
     private var timers = Heap<TimerEntry>()
+    /// The length of the queue at which its old entries are removed. They could otherwise stay for months.
+    private var timerCompactionCount = PartitionState.minimumTimerCompactionCount
     /// The time at which the earliest timer is due.
     package var nextDue: Timestamp? { [timers.min?.dueAt, stored?.timerCursor?.due].compactMap(\.self).min() }
+    /// The number of entries in the queue of scheduled work.
+    var timerCount: Int { timers.count }
     /// The size of the grain records, in bytes.
     private var grainBytes = 0
     private var grainUsage = TenantUsage()
@@ -65,6 +69,7 @@ package struct PartitionState: Sendable {
         live = LiveGrains(limit: limits.maximumLiveGrains, byteLimit: limits.maximumLiveBytes)
     }
 
+    private static let minimumTimerCompactionCount = 1_024
     /// The time for which an expired page of replies waits for a new page to overwrite it.
     private static let replyDeletionDelay = Duration.seconds(20)
 
@@ -225,6 +230,19 @@ package struct PartitionState: Sendable {
         }
         progress = output.progress
         reinstate(fired.filter { if case .deletion(.replies) = $0.subject { false } else { isCurrent($0) } })
+        if timers.count >= timerCompactionCount { compactTimers() }
+    }
+
+    /// Removes the entries of reminders that have been cancelled or rescheduled, or whose grains have been evicted.
+    private mutating func compactTimers() {
+        // A reminder that returns to an earlier time has two entries.
+        var seen: Set<TimerEntry> = []
+        timers = Heap(
+            timers.unordered.filter { entry in
+                guard case .timer = entry.subject else { return true }
+                return isCurrent(entry) && seen.insert(entry).inserted
+            })
+        timerCompactionCount = max(2 * timers.count, PartitionState.minimumTimerCompactionCount)
     }
 
     private mutating func apply(_ commit: GrainCommit) {
@@ -303,7 +321,7 @@ package struct PartitionState: Sendable {
             evict(grain, isReminded: reminded.contains(grain))
         }
         // An entry of an evicted grain would become a duplicate when the grain is loaded again.
-        timers = Heap(timers.unordered.filter { if case .timer = $0.subject { isCurrent($0) } else { true } })
+        compactTimers()
     }
 
     private mutating func evict(_ grain: GrainID, isReminded: Bool) {

@@ -289,6 +289,24 @@ import Testing
         #expect(state.grains.count == 2)
     }
 
+    @Test(arguments: [2, 10_000])
+    func reschedulingAReminderTakesNoMemory(distinctTimes: Int64) throws {
+        let grain = try GrainID(type: "counter", key: "a")
+        var state = PartitionState(knownTypes: [Counter.type], limits: GrainLimits())
+        var due = Timestamp(millisecondsSinceEpoch: 0)
+        for version: Int64 in 1...5_000 {
+            due = Timestamp(millisecondsSinceEpoch: 1_000_000 + version % distinctTimes)
+            let timers = [GrainTimer(name: "x", dueAt: due)]
+            let record = GrainStateRecord(version: version, committedAt: due, codec: .json, state: [], timers: timers)
+            let progress = PartitionProgress(sequence: version, nextOffsets: [:], lastTime: due)
+            var output = BatchOutput(progress: progress, replies: state.replies.vacancies)
+            output.commits = [GrainCommit(grain: grain, record: record)]
+            state.apply(output)
+        }
+        #expect(state.timerCount <= 1_024)
+        #expect(state.removeDueTimers(at: due, limit: 1) == [TimerEntry(dueAt: due, subject: .timer(grain, name: "x"))])
+    }
+
     /// A query can finish after the partition stops serving, and cache a decoded state during the next restore.
     @Test func restoreClearsDecodedStates() throws {
         let grain = try GrainID(type: "counter", key: "a")
