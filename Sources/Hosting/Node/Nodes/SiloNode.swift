@@ -138,6 +138,7 @@ extension TenantQuotas {
         schedules = configuration.optional(ConfigurationKeys.tenantSchedules) ?? PerTenant()
         tasks = configuration.optional(ConfigurationKeys.tenantTasks) ?? PerTenant()
         grainBytes = configuration.optional(ConfigurationKeys.tenantGrainBytes) ?? PerTenant()
+        replyBytes = configuration.optional(ConfigurationKeys.tenantReplyBytes) ?? PerTenant()
         cachedSteps = configuration.optional(ConfigurationKeys.tenantCachedSteps) ?? PerTenant()
     }
 }

@@ -11,6 +11,8 @@ package struct QuotaDecisions: Sendable {
     package var exhausted: Set<Tenant> = []
     /// The calls that fit within the quota. A rejection for their key applies only to later inputs.
     package var admittedCalls: Set<ObjectIdentifier> = []
+    /// The size of the recorded replies of each tenant that has reached its quota for them, in bytes.
+    package var replyUsage: [Tenant: Int] = [:]
 
     package init() {}
 }

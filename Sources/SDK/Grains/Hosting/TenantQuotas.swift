@@ -13,6 +13,8 @@ package struct TenantQuotas: Sendable, Hashable {
     package var cachedSteps = PerTenant()
     /// The bytes that the lists of one grain of each tenant may have. The default is 64 MiB.
     package var grainBytes = PerTenant()
+    /// The bytes of recorded replies that each tenant may have in the memory of one silo. The default is 256 MiB.
+    package var replyBytes = PerTenant()
 
     package init() {}
 }
@@ -49,6 +51,9 @@ extension GrainLimits {
 
     /// Returns the bytes that the lists of one of a tenant's grains may have.
     package func grainQuota(of tenant: Tenant) -> Int { quotas.grainBytes[tenant.name] ?? 64 << 20 }
+
+    /// Returns the bytes of recorded replies that a tenant may have on one silo.
+    package func replyQuota(of tenant: Tenant) -> Int { quotas.replyBytes[tenant.name] ?? 256 << 20 }
 
     /// The largest command from a user that counts as essential, in bytes. A decision with a long note does not.
     package static let maximumEssentialPayload = 2 << 10

@@ -429,6 +429,7 @@ package struct GrainJob: Sendable {
             try checkQuota(after: turn, result.grain, input)
             try checkGrainQuota(after: turn, input)
         }
+        let recordedReply = try replyToRecord(result, input)
         let kept = try timersAfter(turn, input, limit: limits.maximumTimers)
         var outgoing = turn.outputs.outgoing
         if let reply = try reply(result.reply, to: input.replyAddress, of: turn) { outgoing.append(reply) }
@@ -445,13 +446,24 @@ package struct GrainJob: Sendable {
             outputBudget?.spend(turn.outputs.appended.values.joined().reduce(state?.bytes.count ?? 0) { $0 + $1.count })
         }
         outputBudget?.spend(outgoing.reduce(result.reply?.count ?? 0) { $0 + $1.size })
-        if case .call(let call) = input.source {
-            let reply = CompletedReply(call.request, reply: result.reply ?? [], at: now, limits: limits)
-            replies.append(reply)
-            memory[call.request.memoryKey] = .answered(reply.reply)
+        if case .call(let call) = input.source, let recordedReply {
+            replies.append(recordedReply)
+            memory[call.request.memoryKey] = .answered(recordedReply.reply)
         }
         verdicts.append(.done(outgoing: outgoing, reply: result.reply))
         attempts = 0
+    }
+
+    /// Returns the reply to record if the input is a call. Throws if the tenant's ``ReplyQuota`` has no room for it.
+    private func replyToRecord(_ result: HandlerResult, _ input: TurnInput) throws -> CompletedReply? {
+        guard case .call(let call) = input.source else { return nil }
+        let limits = kind.environment.limits
+        let reply = CompletedReply(call.request, reply: result.reply ?? [], at: now, limits: limits)
+        guard let usage = constants.calls?.quota.replyUsage, !usage.isEmpty else { return reply }
+        let tenant = Tenant(owning: grain.key)
+        try ReplyQuota(tenant: tenant, used: usage[tenant, default: 0], limits: limits)
+            .check(reply, to: input.caller, isEssential: kind.isEssential(call.request))
+        return reply
     }
 
     /// Returns the record that delivers a one-way command's reply to its sender, if the sender requested one.

@@ -19,7 +19,8 @@ package import OrchestraRecords
 ///   run, so it is rejected.
 ///
 /// Incorrect clocks can therefore make a call fail, but cannot make it run twice. Replies are never evicted early.
-/// Instead, a silo rejects commands when it reaches ``GrainLimits/maximumSiloStateBytes``.
+/// Instead, a silo rejects a tenant's commands at its ``ReplyQuota``, and all commands at
+/// ``GrainLimits/maximumMemoryBytes``.
 package struct ReplyLog: Sendable {
     /// The earlier outcome of a request that is, or may be, a retry.
     package enum Memory: Sendable, Hashable {

@@ -2,6 +2,18 @@ import OrchestraCore
 import OrchestraGrains
 import OrchestraKafka
 
+/// What a tenant has stored in a partition or on a silo, in bytes.
+struct StoredSize {
+    /// The size of its grains, lists, recorded replies and reservations.
+    var total = 0
+    /// The part of the total that consists of recorded replies.
+    var replies = 0
+
+    static func + (left: StoredSize, right: StoredSize) -> StoredSize {
+        StoredSize(total: left.total + right.total, replies: left.replies + right.replies)
+    }
+}
+
 /// The storage quota decisions for one batch. This type performs no I/O.
 ///
 /// A tenant at its quota cannot start work or add state through the API, but work that was accepted continues. That
@@ -22,14 +34,16 @@ package struct StorageAdmission: Sendable {
 
     /// Makes the decisions for a batch. `usage` returns the bytes that a tenant has stored or reserved on the whole
     /// silo.
-    init(_ batch: Batch, limits: GrainLimits, usage: (Tenant) -> Int) {
-        var known: [Tenant: Int] = [:]
+    init(_ batch: Batch, limits: GrainLimits, usage: (Tenant) -> StoredSize) {
+        var known: [Tenant: StoredSize] = [:]
         func admit(_ key: String, size: Int, call: PendingCall? = nil) {
             let tenant = Tenant(owning: key)
             guard tenant != .none else { return }
-            let used = known[tenant] ?? usage(tenant)
+            let stored = known[tenant] ?? usage(tenant)
+            known[tenant] = stored
+            if stored.replies >= limits.replyQuota(of: tenant) { decisions.replyUsage[tenant] = stored.replies }
+            let used = stored.total
             let quota = limits.storageQuota(of: tenant)
-            known[tenant] = used
             if used > quota + quota / 2 {
                 decisions.suspensions[tenant] =
                     "The tenant \"\(tenant.name)\" has used \(used) bytes of its storage quota of \(quota). "

@@ -49,7 +49,7 @@ final class DurableGrainCalls: PartitionComponent {
         try AccessGate.checkTenant(of: request.grain, .query(request.method), request.caller)
         let size = try MessageCoding.decode(CheckAdmission.self, from: request.payload).size
         let tenant = Tenant(owning: request.grain.key)
-        let used = siloUsage(of: tenant)
+        let used = siloUsage(of: tenant).total
         let quota = partition.limits.storageQuota(of: tenant)
         guard tenant == .none || size <= quota - used else {
             throw StorageAdmission.refusal(for: tenant, used: used, quota: quota)

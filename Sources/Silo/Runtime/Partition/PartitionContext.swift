@@ -52,7 +52,7 @@ struct PartitionContext: Sendable {
     var logger: Logger
     /// Returns a tenant's storage on all partitions of the silo. It must be called on the silo's executor. Without it,
     /// each partition counts only its own storage.
-    var tenantUsage: (@Sendable (Tenant) -> Int)?
+    var tenantUsage: (@Sendable (Tenant) -> StoredSize)?
 }
 
 /// A silo's sources of time and its way of sleeping. Tests and simulations replace them.

@@ -47,8 +47,10 @@ final class PartitionHost {
     }
 
     /// Returns the bytes that a tenant has stored or reserved in this partition.
-    func usage(of tenant: Tenant) -> Int {
-        partition.state.usage(of: tenant) + reserved[tenant] + reservedInBacklogs[tenant, default: 0]
+    func usage(of tenant: Tenant) -> StoredSize {
+        StoredSize(
+            total: partition.state.usage(of: tenant) + reserved[tenant] + reservedInBacklogs[tenant, default: 0],
+            replies: partition.state.replies.usage[tenant])
     }
 }
 
@@ -83,7 +85,7 @@ extension PartitionComponent {
     func place(in topic: String) -> TopicPartition { TopicPartition(topic: topic, partition: number) }
 
     /// Returns the bytes that a tenant has stored or reserved on the whole silo, standbys included.
-    func siloUsage(of tenant: Tenant) -> Int {
+    func siloUsage(of tenant: Tenant) -> StoredSize {
         context.tenantUsage?(tenant) ?? host.usage(of: tenant)
     }
 

@@ -60,7 +60,7 @@ actor PartitionRuntime: SiloActor {
     var abandonedTurnCount: Int { batches.abandonedTurnCount }
 
     /// Returns the bytes that a tenant has stored or reserved in this partition.
-    func usage(of tenant: Tenant) -> Int { host.usage(of: tenant) }
+    func usage(of tenant: Tenant) -> StoredSize { host.usage(of: tenant) }
 
     /// The partition's lifecycle state.
     var lifecycleState: PartitionLifecycle.State { partition.lifecycle.state }
