@@ -10,7 +10,7 @@ struct ControlTraffic {
     private static let bytesPerMessage = 1 << 20
 
     /// The number of bytes that have been received since the handshake or the latest application data.
-    var size = 0
+    var bytesSinceApplicationData = 0
     /// The number of messages that have been received after the handshake.
     var messageCount = 0
     /// The number of bytes of application data in both directions.
@@ -18,7 +18,7 @@ struct ControlTraffic {
 
     /// Throws if the input is too long. Call it only when all input has been processed.
     func checkSize() throws(TLSError) {
-        if size > ControlTraffic.maximumSize { throw ControlTraffic.excess }
+        if bytesSinceApplicationData > ControlTraffic.maximumSize { throw ControlTraffic.excess }
     }
 
     func checkMessageCount() throws(TLSError) {

@@ -92,7 +92,7 @@ package final class TLSSession {
     /// The approximate memory that the peer has made the session use beyond that of an ordinary one, in bytes.
     package var excessMemory: Int {
         // OpenSSL keeps some parts of the handshake, such as the lists of algorithms and application protocols.
-        let handshakeExcess = max((handshakeSize ?? control.size) - TLSSession.smallSize, 0)
+        let handshakeExcess = max((handshakeSize ?? control.bytesSinceApplicationData) - TLSSession.smallSize, 0)
         var size = handshakeExcess * TLSSession.handshakeExpansion + BIO_ctrl_pending(input)
         size += nameListSize * TLSSession.nameExpansion
         if SSL_get_state(connection) == TLS_ST_SR_CLNT_HELLO { size += TLSSession.maximumHelloMemory }
@@ -111,7 +111,7 @@ package final class TLSSession {
             bytes.isEmpty ? 1 : BIO_write_ex(input, bytes.baseAddress, bytes.count, &written)
         }
         if result != 1 { throw .last(.library, otherwise: "OpenSSL cannot buffer \(bytes.readableBytes) bytes") }
-        control.size += bytes.readableBytes
+        control.bytesSinceApplicationData += bytes.readableBytes
         if BIO_ctrl_pending(input) > TLSSession.smallSize { isInputEnlarged = true }
     }
 
@@ -157,8 +157,8 @@ package final class TLSSession {
         ERR_clear_error()
         let result = SSL_do_handshake(connection)
         if result == 1 {
-            handshakeSize = handshakeSize ?? control.size - BIO_ctrl_pending(input)
-            control.size = 0
+            handshakeSize = handshakeSize ?? control.bytesSinceApplicationData - BIO_ctrl_pending(input)
+            control.bytesSinceApplicationData = 0
             if side == .server { countControlMessages() }
             return true
         }
@@ -212,7 +212,7 @@ package final class TLSSession {
         control.applicationDataSize += size
         try control.checkMessageCount()
         if result == 1 {
-            control.size = 0
+            control.bytesSinceApplicationData = 0
             return .bytes
         }
         switch SSL_get_error(connection, result) {

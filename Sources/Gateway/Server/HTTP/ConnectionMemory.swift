@@ -12,7 +12,8 @@ import Synchronization
 ///
 /// A refusal would let anyone fill the budget and keep others out. Instead, a full budget *evicts* connections. It
 /// begins with the address that holds the most, and with that address's connections that have made no progress for the
-/// longest time. A connection makes *progress* when its account shrinks, unless input only leaves its queue.
+/// longest time. A connection makes *progress* when its account shrinks. Input that leaves the scheduler's queue
+/// does not count as progress.
 final class ConnectionMemory: Sendable {
     private struct Entry {
         var size: Int

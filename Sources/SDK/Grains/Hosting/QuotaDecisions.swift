@@ -11,10 +11,21 @@ package struct QuotaDecisions: Sendable {
     package var exhausted: Set<Tenant> = []
     /// The calls that fit within the quota. A rejection for their key applies only to later inputs.
     package var admittedCalls: Set<ObjectIdentifier> = []
-    /// The size of the recorded replies of each tenant that has reached its quota for them, in bytes.
-    package var replyUsage: [Tenant: Int] = [:]
+    /// The size of the recorded replies of each tenant that has reached a limit for them.
+    package var replyUsage: [Tenant: ReplySizes] = [:]
 
     package init() {}
+}
+
+/// The size of a tenant's recorded replies for each kind of request id, in bytes.
+package struct ReplySizes: Sendable {
+    package var chosen: Int
+    package var generated: Int
+
+    package init(chosen: Int = 0, generated: Int = 0) {
+        self.chosen = chosen
+        self.generated = generated
+    }
 }
 
 extension Turn {

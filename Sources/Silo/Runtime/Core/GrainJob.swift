@@ -461,7 +461,8 @@ package struct GrainJob: Sendable {
         let reply = CompletedReply(call.request, reply: result.reply ?? [], at: now, limits: limits)
         guard let usage = constants.calls?.quota.replyUsage, !usage.isEmpty else { return reply }
         let tenant = Tenant(owning: grain.key)
-        try ReplyQuota(tenant: tenant, used: usage[tenant, default: 0], limits: limits)
+        guard let used = usage[tenant] else { return reply }
+        try ReplyQuota(tenant: tenant, used: used, limits: limits)
             .check(reply, to: input.caller, isEssential: kind.isEssential(call.request))
         return reply
     }

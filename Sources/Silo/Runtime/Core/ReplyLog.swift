@@ -42,6 +42,8 @@ package struct ReplyLog: Sendable {
     /// The total size of the pages, in bytes.
     package private(set) var bytes = 0
     private(set) var usage = TenantUsage()
+    /// The part of ``usage`` that belongs to the ids that callers chose.
+    private var chosenUsage = TenantUsage()
     /// The latest deadline of a call whose reply has expired, according to the callers' clocks.
     package private(set) var forgottenCallsEnd = Timestamp(millisecondsSinceEpoch: 0)
 
@@ -64,6 +66,15 @@ package struct ReplyLog: Sendable {
 
     package var pageCount: Int { pages.count }
 
+    func sizes(of tenant: Tenant) -> ReplySizes {
+        ReplySizes(chosen: chosenUsage[tenant], generated: usage[tenant] - chosenUsage[tenant])
+    }
+
+    private mutating func count(_ page: ReplyPage, times factor: Int) {
+        usage.add(page.usage, times: factor)
+        if page.callsEnd == nil { chosenUsage.add(page.usage, times: factor) }
+    }
+
     package mutating func add(_ page: ReplyPage) {
         remove(page.key)
         if case .replies(let place, let ids) = page.key {
@@ -76,7 +87,7 @@ package struct ReplyLog: Sendable {
             if let other = places.updateValue(number, forKey: hash) { more[hash, default: []].append(other) }
         }
         bytes += page.footprint
-        usage.add(page.usage, times: 1)
+        count(page, times: 1)
         pages[number] = page
         numbers[page.key] = number
     }
@@ -86,7 +97,7 @@ package struct ReplyLog: Sendable {
             return
         }
         bytes -= page.footprint
-        usage.add(page.usage, times: -1)
+        count(page, times: -1)
         for hash in page.hashes {
             if places[hash] == number {
                 places[hash] = more[hash]?.popLast()
@@ -164,7 +175,8 @@ package struct ReplyPage: Sendable {
             for reply in grain.replies { hashes.append(ReplyPage.hash(reply.requestId, of: id)) }
             let tenant = Tenant(owning: id.key)
             guard tenant != .none else { continue }
-            usage.add(grain.replies.reduce(256) { $0 + $1.reply.count + $1.requestId.utf8.count + 64 }, for: tenant)
+            let sizes = grain.replies.lazy.map { $0.reply.count + $0.requestId.utf8.count + $0.method.utf8.count + 64 }
+            usage.add(sizes.reduce(256 + grain.grain.utf8.count, +), for: tenant)
         }
         self.hashes = hashes
         var writer = AvroWriter()

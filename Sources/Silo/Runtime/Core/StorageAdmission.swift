@@ -7,10 +7,13 @@ struct StoredSize {
     /// The size of its grains, lists, recorded replies and reservations.
     var total = 0
     /// The part of the total that consists of recorded replies.
-    var replies = 0
+    var replies = ReplySizes()
 
     static func + (left: StoredSize, right: StoredSize) -> StoredSize {
-        StoredSize(total: left.total + right.total, replies: left.replies + right.replies)
+        let replies = ReplySizes(
+            chosen: left.replies.chosen + right.replies.chosen,
+            generated: left.replies.generated + right.replies.generated)
+        return StoredSize(total: left.total + right.total, replies: replies)
     }
 }
 
@@ -41,7 +44,9 @@ package struct StorageAdmission: Sendable {
             guard tenant != .none else { return }
             let stored = known[tenant] ?? usage(tenant)
             known[tenant] = stored
-            if stored.replies >= limits.replyQuota(of: tenant) { decisions.replyUsage[tenant] = stored.replies }
+            if ReplyQuota(tenant: tenant, used: stored.replies, limits: limits).isReached {
+                decisions.replyUsage[tenant] = stored.replies
+            }
             let used = stored.total
             let quota = limits.storageQuota(of: tenant)
             if used > quota + quota / 2 {

@@ -50,7 +50,7 @@ final class PartitionHost {
     func usage(of tenant: Tenant) -> StoredSize {
         StoredSize(
             total: partition.state.usage(of: tenant) + reserved[tenant] + reservedInBacklogs[tenant, default: 0],
-            replies: partition.state.replies.usage[tenant])
+            replies: partition.state.replies.sizes(of: tenant))
     }
 }
 

@@ -6,18 +6,21 @@ import Testing
 
 @Suite struct ReplyQuotaTests {
     private let application = Caller(tenant: "acme", user: "ada")
+    private let brief = CompletedReply.Lifetime.call(end: Timestamp(millisecondsSinceEpoch: 0), timeLeft: .seconds(10))
 
-    /// Returns the error code for a command whose tenant has used a percentage of its quota.
+    private var user: Caller { application.asUser }
+
+    /// Returns the error code for a command whose tenant has a quota of 100 bytes.
     private func refusal(
-        at percent: Int, _ lifetime: CompletedReply.Lifetime, from caller: Caller, isEssential: Bool = false
+        at used: ReplySizes, _ lifetime: CompletedReply.Lifetime, from caller: Caller, isEssential: Bool = false,
+        replySize: Int = 0
     ) -> OrchestraError.Code? {
         var limits = GrainLimits()
         limits.quotas.replyBytes = PerTenant(standard: 100)
+        let quota = ReplyQuota(tenant: Tenant(owning: "~acme~key"), used: used, limits: limits)
+        let reply = CompletedReply(requestID: "id", reply: Bytes(repeating: 0, count: replySize), lifetime: lifetime)
         do {
-            try ReplyQuota(tenant: Tenant(owning: "~acme~key"), used: percent, limits: limits)
-                .check(
-                    CompletedReply(requestID: "id", reply: [], lifetime: lifetime), to: caller, isEssential: isEssential
-                )
+            try quota.check(reply, to: caller, isEssential: isEssential)
             return nil
         } catch {
             return error.code
@@ -25,16 +28,22 @@ import Testing
     }
 
     @Test func acceptedWorkCanUseKeysForLongerThanUsers() {
-        #expect(refusal(at: 99, .window, from: application.asUser) == nil)
-        #expect(refusal(at: 100, .window, from: application.asUser) == .quotaExceeded)
-        #expect(refusal(at: 124, .window, from: application.asUser, isEssential: true) == nil)
-        #expect(refusal(at: 124, .window, from: application) == nil)
-        #expect(refusal(at: 125, .window, from: application) == .quotaExceeded)
+        #expect(refusal(at: ReplySizes(chosen: 99), .window, from: user) == nil)
+        #expect(refusal(at: ReplySizes(chosen: 100), .window, from: user) == .quotaExceeded)
+        #expect(refusal(at: ReplySizes(chosen: 124), .window, from: user, isEssential: true) == nil)
+        #expect(refusal(at: ReplySizes(chosen: 124), .window, from: application) == nil)
+        #expect(refusal(at: ReplySizes(chosen: 125), .window, from: application) == .quotaExceeded)
     }
 
-    @Test func repliesThatExpireSoonAreLimitedLast() {
-        let brief = CompletedReply.Lifetime.call(end: Timestamp(millisecondsSinceEpoch: 0), timeLeft: .seconds(10))
-        #expect(refusal(at: 149, brief, from: application.asUser) == nil)
-        #expect(refusal(at: 150, brief, from: application.asUser, isEssential: true) == .overloaded)
+    @Test func repliesThatExpireSoonHaveTheirOwnLimit() {
+        #expect(refusal(at: ReplySizes(chosen: 1_000, generated: 49), brief, from: user) == nil)
+        #expect(refusal(at: ReplySizes(generated: 50), brief, from: user) == .overloaded)
+        #expect(refusal(at: ReplySizes(generated: 1_000), .window, from: user) == nil)
+    }
+
+    @Test func aFloodOfCommandsCannotPreventARevocation() {
+        let used = ReplySizes(chosen: 1_000, generated: 1_000)
+        #expect(refusal(at: used, brief, from: user, isEssential: true) == nil)
+        #expect(refusal(at: used, brief, from: user, isEssential: true, replySize: 2_000) == .overloaded)
     }
 }
