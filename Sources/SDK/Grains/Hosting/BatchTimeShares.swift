@@ -23,4 +23,10 @@ package final class BatchTimeShares: Sendable {
             return now - start < BatchTimeShares.share
         }
     }
+
+    /// Returns whether a tenant has used its share. Unlike ``admitsCommand(of:at:)``, it does not start that share.
+    package func isUsedUp(by tenant: Tenant, at now: () -> ContinuousClock.Instant) -> Bool {
+        guard tenant != .none, let start = startTimes.withLock({ $0[tenant] }) else { return false }
+        return now() - start >= BatchTimeShares.share
+    }
 }

@@ -160,7 +160,9 @@ package struct GrainJob: Sendable {
                 continue
             }
             let input = inputs[verdicts.count]
-            guard attempts == 0, loadImmediately() else { return false }
+            guard attempts == 0 else { return false }
+            if refuseBeforeLoading(input) { continue }
+            guard loadImmediately() else { return false }
             let runsImmediately = kind.runsImmediately(input.handler)
             if let verdict = settleWithoutTurn(input, hasHandler: runsImmediately != nil) {
                 verdicts.append(verdict)
@@ -203,6 +205,7 @@ package struct GrainJob: Sendable {
                 continue
             }
             let input = inputs[verdicts.count]
+            if refuseBeforeLoading(input) { continue }
             await load()
             if blocked != nil { return }
             if let verdict = settleWithoutTurn(input, hasHandler: kind.runsImmediately(input.handler) != nil)
@@ -402,6 +405,16 @@ package struct GrainJob: Sendable {
                         + "determine whether it has already run.",
                     nextStep: "If the call was made just now, synchronize the clocks of the caller and the silos."))
         }
+    }
+
+    /// Refuses a late command without decoding its grain, whose memory no budget would count. Returns whether it did.
+    private mutating func refuseBeforeLoading(_ input: TurnInput) -> Bool {
+        guard case .call(let call) = input.source, let calls = constants.calls,
+            calls.timeShares.isUsedUp(by: Tenant(owning: grain.key), at: calls.now),
+            memory[call.request.memoryKey] == nil, let refusal = refusalIfLate(input)
+        else { return false }
+        verdicts.append(refusal)
+        return true
     }
 
     /// Refuses a command if the batch has used up its time for the commands of this tenant.

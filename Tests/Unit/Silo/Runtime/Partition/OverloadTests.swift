@@ -1,5 +1,6 @@
 import OrchestraKafka
 import OrchestraRecords
+import OrchestraTestSupport
 import OrchestraTesting
 import Synchronization
 import Testing
@@ -52,6 +53,29 @@ import Testing
         for _ in 0..<timeouts { job.abandonTurn() }
         await job.run { _ in }
         #expect((job.commit()?.live as? WorkflowGrain)?.storedState.status == expected)
+    }
+
+    @Test func aLateCommandDoesNotDecodeItsGrain() throws {
+        let bench = try PartitionBench(grains: [Counter.self])
+        let catalog = bench.runtime.context.catalog
+        let grain = try GrainID(type: Counter.type, key: "~slow~a")
+        let request = GrainCallRequest(
+            requestID: "late", grain: grain, kind: .command, method: Add.name,
+            payload: try MessageCoding.encode(Add(amount: 1)), timeLeft: .seconds(30))
+        var batch = Batch()
+        batch.calls = [PendingCall(request, deadline: .now + .seconds(30))]
+        var prepared = PreparedBatch(catalog)
+        prepared.addCallsAndTimers(of: batch)
+        let calls = TurnCalls(handler: bench, now: { .now })
+        _ = calls.timeShares.admitsCommand(of: Tenant(owning: grain.key)) { .now - .seconds(5) }
+        // Decoding this state would quarantine the grain.
+        let record = GrainStateRecord(version: 1, committedAt: .now, codec: .json, state: Bytes("not JSON".utf8))
+        var job = GrainJob(
+            grain: grain, kind: try #require(catalog.kinds[grain.type]), committed: .readable(record), live: nil,
+            inputs: try #require(prepared.grouped().first).inputs, now: .now, sequence: 2, calls: calls)
+        _ = job.runImmediately()
+        guard case .rejected(let error) = job.verdicts.first else { throw TestFailure("The command was not refused.") }
+        #expect(error.code == .unavailable)
     }
 
     @Test(arguments: [("~slow~a", 2), ("without a tenant", 5)])
