@@ -60,6 +60,7 @@ struct TokenStream: InMemoryGrain, BuiltInGrain, Codable {
 
     static let handlers = Handlers<Self> {
         Command(Append.self) { stream, command, turn in
+            defer { turn.bufferSize = stream.chunk?.size ?? 0 }
             // Order responses by run and transcript index first, because attempt ids depend on the workers' clocks.
             let new = command.chunk
             if let other = stream.chunk,
@@ -78,7 +79,8 @@ struct TokenStream: InMemoryGrain, BuiltInGrain, Codable {
             }
             return stream.chunk?.end
         }
-        Command(Release.self) { stream, command, _ in
+        Command(Release.self) { stream, command, turn in
+            defer { turn.bufferSize = stream.chunk?.size ?? 0 }
             guard stream.chunk?.attempt == command.attempt else { return false }
             stream.chunk?.text = ""
             stream.chunk?.reasoning = ""
@@ -99,6 +101,12 @@ struct TokenStream: InMemoryGrain, BuiltInGrain, Codable {
 extension TokenStream.Chunk {
     var end: TokenStream.Position { TokenStream.Position(text: text.utf8.count, reasoning: reasoning.utf8.count) }
     var isEmpty: Bool { text.isEmpty && reasoning.isEmpty && calls == nil }
+
+    /// The approximate memory of the contents, in bytes.
+    var size: Int {
+        let callSizes = (calls ?? []).map { $0.id.utf8.count + $0.name.utf8.count + $0.arguments.utf8.count + 128 }
+        return callSizes.reduce(text.utf8.count + reasoning.utf8.count, +)
+    }
 
     mutating func append(_ next: TokenStream.Chunk) {
         text += next.text

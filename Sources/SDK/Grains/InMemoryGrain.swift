@@ -70,6 +70,9 @@ public struct InMemoryTurn: Sendable {
     let deadline: ContinuousClock.Instant
     let host: Host
     package var completes = false
+    /// The size of the users' data that the grain holds after this turn, in bytes. A built-in grain that buffers such
+    /// data sets it in every command, so that the silo can discard the grain if its tenant buffers too much.
+    package var bufferSize = 0
 
     /// The parts of the silo that a turn needs to call other grains.
     package final class Host: Sendable {

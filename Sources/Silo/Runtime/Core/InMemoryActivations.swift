@@ -28,7 +28,8 @@ package struct InMemoryActivations: Sendable {
 
     /// The outcome of a turn.
     package enum End: Sendable {
-        case changed(any Grain)
+        /// `bufferSize` is the turn's ``InMemoryTurn/bufferSize``.
+        case changed(any Grain, bufferSize: Int)
         case completed
         /// The turn threw an error, so the grain is unchanged.
         case failed
@@ -58,6 +59,7 @@ package struct InMemoryActivations: Sendable {
     private var grainCapacity: Capacity
     /// Counts the queued and running commands.
     private var callCapacity: Capacity
+    private var buffers = BufferBudget()
     private var lastTurn: UInt64 = 0
     /// The highest version of any grain.
     private var lastVersion: UInt64 = 0
@@ -149,13 +151,16 @@ package struct InMemoryActivations: Sendable {
         activations.values[place].running = nil
         activations.values[place].lastUsed = now
         switch end {
-        case .changed(let value):
+        case .changed(let value, let bufferSize):
+            buffers.setSize(bufferSize, of: start.grain, at: now)
             // Derive the version from the clock, so that it exceeds the versions from a silo that hosted the grain
             // before.
             lastVersion = max(lastVersion + 1, UInt64(clamping: turnTime.millisecondsSinceEpoch) * 1_000)
             activations.values[place].value = value
             activations.values[place].version = lastVersion
-        case .completed: activations.values[place].value = nil
+        case .completed:
+            activations.values[place].value = nil
+            buffers.remove(start.grain)
         case .failed: break
         }
         return (true, next(at: place, now))
@@ -219,6 +224,18 @@ package struct InMemoryActivations: Sendable {
         return idle.count
     }
 
+    /// The time at which to call ``discardExcessBuffers(at:)``, or `nil` if there is nothing to discard.
+    package var nextBufferScan: ContinuousClock.Instant? { buffers.nextScan }
+
+    /// Evicts the grains whose buffers exceed the ``BufferBudget``.
+    ///
+    /// - Returns: The number of evicted grains.
+    package mutating func discardExcessBuffers(at now: ContinuousClock.Instant) -> Int {
+        let excess = buffers.removeExcess(at: now) { [activations] in activations[$0]?.isIdle == true }
+        for grain in excess { remove(grain) }
+        return excess.count
+    }
+
     /// Removes all grains and commands.
     ///
     /// - Returns: The queued commands and the running turns.
@@ -229,6 +246,7 @@ package struct InMemoryActivations: Sendable {
         let waiting = ordered.flatMap(\.waiting)
         let begun = ordered.compactMap(\.running)
         activations = [:]
+        buffers = BufferBudget()
         grainCapacity.releaseAll()
         callCapacity.releaseAll()
         earliestDeadline = nil
@@ -241,6 +259,7 @@ package struct InMemoryActivations: Sendable {
 
     private mutating func remove(_ grain: GrainID) {
         activations[grain] = nil
+        buffers.remove(grain)
         grainCapacity.release(for: grain.capacityHolder)
     }
 

@@ -51,7 +51,8 @@ extension Partition {
         }
         if lifecycle.state == .following { result.nextEndCheck = reading?.nextEndCheck }
         let collection = collectIdleGrains(at: now.instant, &result.collected)
-        let due = [result.nextWork, result.nextEndCheck, waiters.nextScan, collection]
+        result.collected += inMemory.discardExcessBuffers(at: now.instant)
+        let due = [result.nextWork, result.nextEndCheck, waiters.nextScan, inMemory.nextBufferScan, collection]
         result.next = isAwaited ? now.instant : due.reduce(nil) { .earliest($0, $1) }
         return result
     }

@@ -155,10 +155,11 @@ final class InMemoryGrainCalls: PartitionComponent {
     ) -> Result<GrainCallReply, OrchestraError>? {
         let end: InMemoryActivations.End =
             switch result {
-            case .success(let result): turn.completes ? .completed : .changed(result.grain)
+            case .success(let result): turn.completes ? .completed : .changed(result.grain, bufferSize: turn.bufferSize)
             case .failure: .failed
             }
         let (counts, next, queries) = partition.finish(start, end, turnTime: turn.now, at: now)
+        if turn.bufferSize > 0, partition.inMemory.nextBufferScan != nil { requestTick() }
         if let next { begin(next) }
         for query in queries { query.wake() }
         guard counts else { return nil }

@@ -77,6 +77,27 @@ import Testing
         #expect(try fill("~evil~") == 6)
     }
 
+    @Test func aTenantsAbandonedBuffersAreDiscarded() throws {
+        var grains = InMemoryActivations(limits: GrainLimits())
+        func buffer(_ key: String, afterSeconds seconds: Int) throws -> GrainID {
+            let grain = try GrainID(type: "counter", key: key)
+            let instant = now + .seconds(seconds)
+            let begun = grains.begin(here: grain, at: instant)
+            _ = grains.finish(
+                try #require(begun), .changed(Counter(), bufferSize: 1 << 20), turnTime: .now, at: instant)
+            return grain
+        }
+        let other = try buffer("~acme~a", afterSeconds: 0)
+        let flood = try (1...5).map { try buffer("~evil~\($0)", afterSeconds: $0) }
+        // Reading does not keep a buffer.
+        _ = grains.read(flood[0], at: now + .seconds(9))
+        #expect(grains.discardExcessBuffers(at: now + .seconds(10)) == 0)
+
+        #expect(grains.discardExcessBuffers(at: now + .seconds(20)) == 3)
+        #expect((flood + [other]).map { grains.version(of: $0) > 0 } == [false, false, false, true, true, true])
+        #expect(grains.nextBufferScan == nil)
+    }
+
     @Test func aTenantLeavesRoomForCallsToInMemoryGrains() throws {
         var limits = GrainLimits()
         limits.maximumQueuedCalls = 8
