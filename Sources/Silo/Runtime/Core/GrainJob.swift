@@ -161,7 +161,10 @@ package struct GrainJob: Sendable {
             }
             let input = inputs[verdicts.count]
             guard attempts == 0 else { return false }
-            if refuseBeforeLoading(input) { continue }
+            if let verdict = settleWithoutState(input) {
+                verdicts.append(verdict)
+                continue
+            }
             guard loadImmediately() else { return false }
             let runsImmediately = kind.runsImmediately(input.handler)
             if let verdict = settleWithoutTurn(input, hasHandler: runsImmediately != nil) {
@@ -205,7 +208,10 @@ package struct GrainJob: Sendable {
                 continue
             }
             let input = inputs[verdicts.count]
-            if refuseBeforeLoading(input) { continue }
+            if let verdict = settleWithoutState(input) {
+                verdicts.append(verdict)
+                continue
+            }
             await load()
             if blocked != nil { return }
             if let verdict = settleWithoutTurn(input, hasHandler: kind.runsImmediately(input.handler) != nil)
@@ -392,10 +398,19 @@ package struct GrainJob: Sendable {
                 OrchestraError(
                     .notFound, "\(answer.from) replied to \(grain), whose state has been deleted."), input, attempts: 0)
         }
-        guard case .call(let call) = input.source else { return nil }
+        return nil
+    }
+
+    /// Returns the outcome of a call if it is known without decoding the grain, whose memory no budget would count.
+    private func settleWithoutState(_ input: TurnInput) -> TurnVerdict? {
+        guard case .call(let call) = input.source, input.poisonError == nil else { return nil }
         switch memory[call.request.memoryKey] {
         // The call has timed out or was cancelled behind earlier turns, so its turn would only delay later ones.
-        case nil: return call.isAnswered ? .skipped : nil
+        case nil where call.isAnswered: return .skipped
+        case nil:
+            // Only a turn starts the tenant's time share, so that slow decoding cannot refuse its first command.
+            let isLate = constants.calls.map { $0.timeShares.isUsedUp(by: Tenant(owning: grain.key), at: $0.now) }
+            return isLate == true ? refusalIfLate(input) : nil
         case .answered(let reply): return .repeated(reply: reply)
         case .forgotten:
             return .rejected(
@@ -405,16 +420,6 @@ package struct GrainJob: Sendable {
                         + "determine whether it has already run.",
                     nextStep: "If the call was made just now, synchronize the clocks of the caller and the silos."))
         }
-    }
-
-    /// Refuses a late command without decoding its grain, whose memory no budget would count. Returns whether it did.
-    private mutating func refuseBeforeLoading(_ input: TurnInput) -> Bool {
-        guard case .call(let call) = input.source, let calls = constants.calls,
-            calls.timeShares.isUsedUp(by: Tenant(owning: grain.key), at: calls.now),
-            memory[call.request.memoryKey] == nil, let refusal = refusalIfLate(input)
-        else { return false }
-        verdicts.append(refusal)
-        return true
     }
 
     /// Refuses a command if the batch has used up its time for the commands of this tenant.
