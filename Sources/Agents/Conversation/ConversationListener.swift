@@ -413,11 +413,3 @@ struct EventMerger {
         return events + [.message(message)]
     }
 }
-
-extension TokenStream.Chunk {
-    /// The approximate memory of the chunk, in bytes.
-    fileprivate var contentSize: Int {
-        let argumentSize = (calls ?? []).reduce(0) { $0 + $1.arguments.utf8.count }
-        return MemoryLayout<Self>.stride + text.utf8.count + reasoning.utf8.count + argumentSize
-    }
-}

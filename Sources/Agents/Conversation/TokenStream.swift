@@ -60,7 +60,7 @@ struct TokenStream: InMemoryGrain, BuiltInGrain, Codable {
 
     static let handlers = Handlers<Self> {
         Command(Append.self) { stream, command, turn in
-            defer { turn.bufferSize = stream.chunk?.size ?? 0 }
+            defer { turn.bufferSize = stream.chunk?.contentSize ?? 0 }
             // Order responses by run and transcript index first, because attempt ids depend on the workers' clocks.
             let new = command.chunk
             if let other = stream.chunk,
@@ -80,7 +80,7 @@ struct TokenStream: InMemoryGrain, BuiltInGrain, Codable {
             return stream.chunk?.end
         }
         Command(Release.self) { stream, command, turn in
-            defer { turn.bufferSize = stream.chunk?.size ?? 0 }
+            defer { turn.bufferSize = stream.chunk?.contentSize ?? 0 }
             guard stream.chunk?.attempt == command.attempt else { return false }
             stream.chunk?.text = ""
             stream.chunk?.reasoning = ""
@@ -102,10 +102,12 @@ extension TokenStream.Chunk {
     var end: TokenStream.Position { TokenStream.Position(text: text.utf8.count, reasoning: reasoning.utf8.count) }
     var isEmpty: Bool { text.isEmpty && reasoning.isEmpty && calls == nil }
 
-    /// The approximate memory of the contents, in bytes.
-    var size: Int {
-        let callSizes = (calls ?? []).map { $0.id.utf8.count + $0.name.utf8.count + $0.arguments.utf8.count + 128 }
-        return callSizes.reduce(text.utf8.count + reasoning.utf8.count, +)
+    /// The approximate memory of the chunk, in bytes.
+    var contentSize: Int {
+        let callSizes = (calls ?? []).map {
+            MemoryLayout<ToolCall>.stride + $0.id.utf8.count + $0.name.utf8.count + $0.arguments.utf8.count
+        }
+        return callSizes.reduce(MemoryLayout<Self>.stride + text.utf8.count + reasoning.utf8.count, +)
     }
 
     mutating func append(_ next: TokenStream.Chunk) {

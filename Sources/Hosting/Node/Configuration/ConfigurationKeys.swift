@@ -189,7 +189,8 @@ package struct ConfigurationKeys: Sendable {
     let tenantReplyBytes = ConfigurationKey<PerTenant>.perTenant(
         "quota.tenant.reply.bytes", example: "268435456,acme=536870912", usedBy: ["up", "silo"],
         help: "The size of the replies that one silo keeps in memory to deduplicate each tenant's commands, in bytes. "
-            + "At this size, new commands with an idempotency key fail. The default is 256 MiB.")
+            + "Replies to commands with an idempotency key can take this size, and other replies half of it. The "
+            + "default is 256 MiB.")
     let tenantSchedules = ConfigurationKey<PerTenant>.perTenant(
         "quota.tenant.schedules", example: "100,acme=5000", usedBy: ["up", "silo"],
         help: "The number of active schedules that each tenant may have. The default is one for every 2 MiB of "

@@ -62,8 +62,6 @@ struct BlobTransfer: InMemoryGrain, BuiltInGrain {
     /// The chunks that have been received, or all chunks of the object that is being read.
     private var chunks: [Data] = []
 
-    private var size: Int { chunks.reduce(0) { $0 + $1.count } }
-
     struct Write: GrainCommand {
         typealias Reply = NoReply
         var key: String
@@ -92,7 +90,6 @@ struct BlobTransfer: InMemoryGrain, BuiltInGrain {
 
     static let handlers = Handlers<Self> {
         Command(Write.self) { transfer, write, turn in
-            defer { turn.bufferSize = transfer.size }
             // A chunk can be repeated, and earlier chunks are lost if the grain has moved to another silo.
             let index = write.offset / chunkSize
             guard (0...transfer.chunks.count).contains(index), let data = Data(base64Encoded: write.data),
@@ -105,7 +102,6 @@ struct BlobTransfer: InMemoryGrain, BuiltInGrain {
             return NoReply()
         }
         Command(Read.self) { transfer, read, turn in
-            defer { turn.bufferSize = transfer.size }
             if transfer.chunks.isEmpty {
                 guard let bytes = try await store(for: read.key, turn).read(read.key) else {
                     turn.deleteState()

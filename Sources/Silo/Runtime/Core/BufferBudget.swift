@@ -3,9 +3,9 @@ import OrchestraGrains
 
 /// Limits the data that the in-memory grains of one partition buffer for each tenant. This type performs no I/O.
 ///
-/// A buffer, such as a streamed response, normally disappears when its work ends. After a cancellation or a crash, it
-/// would stay until its grain is idle. If a tenant exceeds the budget, its oldest buffers are therefore discarded.
-/// Buffers that are still changing are spared, because the memory limits of their senders cover them.
+/// A buffer, such as a streamed response, can outlast its use and would stay until its grain is idle. If a tenant exceeds
+/// the budget, its oldest buffers are therefore discarded. Buffers that are still changing are spared, because the memory
+/// limits of their senders cover them. All grains without a tenant share one budget.
 struct BufferBudget: Sendable {
     /// The size of the buffers that each tenant can keep, in bytes.
     static let tenantLimit = 2 << 20
@@ -43,8 +43,10 @@ struct BufferBudget: Sendable {
             now - buffer.changedAt >= BufferBudget.gracePeriod && isOverBudget(grain.capacityHolder) && isIdle(grain)
         }
         var removed: [GrainID] = []
-        for (grain, _) in candidates.sorted(by: { $0.value.changedAt < $1.value.changedAt })
-        where isOverBudget(grain.capacityHolder) {
+        // The name decides ties, so that simulation runs are deterministic.
+        let order = candidates.map { (changedAt: $0.value.changedAt, name: $0.key.description, grain: $0.key) }
+            .sorted { ($0.changedAt, $0.name) < ($1.changedAt, $1.name) }
+        for grain in order.map(\.grain) where isOverBudget(grain.capacityHolder) {
             remove(grain)
             removed.append(grain)
         }

@@ -13,7 +13,7 @@ extension Partition {
         /// The number of abandoned in-memory turns. `inMemoryTurns` contains the turns that start in their place.
         package var abandonedTurns = 0
         package var inMemoryTurns: [InMemoryActivations.Start] = []
-        /// The number of idle grains that were evicted.
+        /// The number of grains that were evicted because they were idle or exceeded the ``BufferBudget``.
         package var collected = 0
         /// Whether the silo's state has crossed its memory limit, in either direction, since the last tick.
         package var hasCrossedBudget = false
