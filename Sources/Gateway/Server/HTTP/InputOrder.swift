@@ -27,7 +27,7 @@ struct InputOrder<Element> {
 
     var isEmpty: Bool { entries.isEmpty }
 
-    /// Adds an element that stands for `size` bytes from an address.
+    /// Adds an element for `size` bytes of input from an address.
     mutating func append(_ element: Element, size: Int, from address: String) {
         let finishTime = lastFinishTimes[address, default: virtualTime] + size + InputOrder.overhead
         lastFinishTimes[address] = finishTime

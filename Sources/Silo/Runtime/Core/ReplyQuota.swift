@@ -17,7 +17,7 @@ struct ReplyQuota {
     let used: ReplySizes
     let limits: GrainLimits
 
-    /// Returns whether replies of these sizes can make ``check(_:to:isEssential:)`` throw.
+    /// Whether replies of these sizes can make ``check(_:to:isEssential:)`` throw.
     var isReached: Bool { used.chosen >= quota || used.generated >= quota / 2 }
 
     private var quota: Int { limits.replyQuota(of: tenant) }

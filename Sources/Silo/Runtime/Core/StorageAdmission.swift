@@ -2,7 +2,7 @@ import OrchestraCore
 import OrchestraGrains
 import OrchestraKafka
 
-/// What a tenant has stored in a partition or on a silo, in bytes.
+/// The size of a tenant's data in a partition or on a silo, in bytes.
 struct StoredSize {
     /// The size of its grains, lists, recorded replies and reservations.
     var total = 0
