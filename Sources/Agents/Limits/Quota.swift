@@ -60,7 +60,9 @@ package struct Quota: BuiltInGrain, Codable {
     }
 
     enum Decision: Codable, Sendable {
-        case granted
+        /// - Parameter expiry: The time until which the amount counts, in milliseconds since 1970. It is `nil` in the
+        ///   reply of a silo with an earlier version.
+        case granted(expiry: Int64?)
         /// - Parameter milliseconds: The time until more capacity may be available, or `nil` if it never will be.
         case rejected(left: Int64, milliseconds: Int64?)
     }
@@ -70,6 +72,16 @@ package struct Quota: BuiltInGrain, Codable {
         typealias Reply = NoReply
         var id: String
         var amount: Int64
+    }
+
+    /// Starts the window of a granted amount again, because it was used much later than it was granted.
+    struct Renew: GrainCommand {
+        typealias Reply = NoReply
+        var amount: Int64
+        /// The expiry with which the amount was granted.
+        var expiry: Int64?
+        /// The length of the window in milliseconds.
+        var time: Int64
     }
 
     package static let handlers = Handlers<Self> {
@@ -85,12 +97,16 @@ package struct Quota: BuiltInGrain, Codable {
             try quota.notifyIfNearlySpent(needing: 0, &turn)
             return NoReply()
         }
+        Command(Renew.self) { quota, renewal, turn in
+            quota.renew(renewal, at: turn.now.millisecondsSinceEpoch)
+            return NoReply()
+        }
     }
 
     private mutating func reserve(_ request: Reserve, at now: Int64) -> Decision {
         buckets.removeAll { $0.end <= now }
         open = open.filter { $0.value.bucket.end > now && $0.value.since > now - Quota.reservationLifetime }
-        if open[request.id] != nil { return .granted }
+        if let earlier = open[request.id] { return .granted(expiry: earlier.bucket.end) }
         let left = request.limit - buckets.reduce(0) { $0 + $1.amount }
         guard request.amount <= left else {
             let refundable = open.values.reduce(0) {
@@ -100,18 +116,32 @@ package struct Quota: BuiltInGrain, Codable {
             let next = buckets.first.flatMap { $0.end == .max ? nil : $0.end - now }
             return .rejected(left: left, milliseconds: request.amount > request.limit ? nil : next)
         }
+        let end = count(request.amount, for: request.time, from: now)
+        if request.isOpen { open[request.id] = Open(bucket: Bucket(end: end, amount: request.amount), since: now) }
+        return .granted(expiry: end)
+    }
+
+    private mutating func renew(_ renewal: Renew, at now: Int64) {
+        if let index = buckets.firstIndex(where: { $0.end == renewal.expiry }) {
+            buckets[index].amount -= renewal.amount
+            if buckets[index].amount == 0 { buckets.remove(at: index) }
+        }
+        _ = count(renewal.amount, for: renewal.time, from: now)
+    }
+
+    /// Counts an amount for a time, or forever if `time` is `nil`, and returns its expiry.
+    private mutating func count(_ amount: Int64, for time: Int64?, from now: Int64) -> Int64 {
         var end = Int64.max
-        if let time = request.time {
+        if let time {
             let bucket = max(time / Quota.bucketCount, 1)
             end = ((now + time) / bucket + 1) * bucket
         }
         if buckets.last?.end == end {
-            buckets[buckets.count - 1].amount += request.amount
+            buckets[buckets.count - 1].amount += amount
         } else {
-            buckets.append(Bucket(end: end, amount: request.amount))
+            buckets.append(Bucket(end: end, amount: amount))
         }
-        if request.isOpen { open[request.id] = Open(bucket: Bucket(end: end, amount: request.amount), since: now) }
-        return .granted
+        return end
     }
 
     /// Publishes `budget.nearly_spent` when 80% is spent, or when the rest is too little for a request. It publishes

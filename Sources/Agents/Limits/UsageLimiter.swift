@@ -26,6 +26,8 @@ package struct UsageLimiter: ModelRequestLimiter {
     private static let maximumRefillDelay: Int64 = 10 * 60_000
     /// The rate limit's window in milliseconds: one minute plus a margin for varying network latency.
     private static let minute: Int64 = 62_000
+    /// The age at which a rate limit's grant is renewed. The rest of the margin covers the network's latency.
+    private static let maximumGrantAge = Duration.milliseconds(500)
     /// The default maximum number of output tokens when a token or cost limit applies. Servers reject a value that
     /// exceeds their model's maximum.
     static let defaultOutputTokens = 4_096
@@ -50,6 +52,14 @@ package struct UsageLimiter: ModelRequestLimiter {
 
     /// The budgets that every request of the task counts against.
     private var chargedBudgets: [Budget] { [tenant == .none ? nil : tenantBudget(tenant)].compactMap(\.self) + budgets }
+
+    /// A reservation that a quota has granted.
+    private struct Grant {
+        var grain: GrainReference<Quota>
+        var expiry: Int64?
+        /// The time at which the command was sent. The amount may have counted since then.
+        var requestedAt: ContinuousClock.Instant
+    }
 
     /// The reservations of one request. The unused part is refunded when the actual cost is known.
     struct Permit: Sendable {
@@ -95,7 +105,7 @@ package struct UsageLimiter: ModelRequestLimiter {
                 id: GeneratedRequestID.make(for: .seconds(3_600)), amount: amount.micros, limit: budget.limit.micros,
                 time: budget.period?.wholeMilliseconds, isOpen: true, budget: budget.name)
             do throws(ModelError) {
-                permit.reservations.append((try await reserve(reservation, of: key), reservation.id))
+                permit.reservations.append((try await reserve(reservation, of: key).grain, reservation.id))
             } catch {
                 await permit.settle(TokenUsage(inputTokens: 0, outputTokens: 0))
                 throw error
@@ -129,29 +139,39 @@ package struct UsageLimiter: ModelRequestLimiter {
         let rates = [
             (tenant == .none ? nil : tenantRequestsPerMinute, tenant.key("requests")), (requestsPerMinute, "requests"),
         ]
+        var grants: [Grant] = []
         for case (let limit?, let key) in rates {
             request.isSentOnce = true
+            let slot = Quota.Reserve(id: "", amount: 1, limit: Int64(limit), time: UsageLimiter.minute, isOpen: false)
             do throws(ModelError) {
-                _ = try await reserve(
-                    Quota.Reserve(
-                        id: "", amount: 1, limit: Int64(limit), time: UsageLimiter.minute, isOpen: false),
-                    of: key
-                )
+                grants.append(try await reserve(slot, of: key))
             } catch {
                 await permit.settle(TokenUsage(inputTokens: 0, outputTokens: 0))
                 throw error
             }
         }
+        for grant in grants { renewIfOld(grant) }
         return permit.settle
     }
 
-    private func reserve(_ reservation: Quota.Reserve, of name: String) async throws(ModelError) -> GrainReference<
-        Quota
-    > {
+    /// Makes a request that is about to be sent count for a whole minute, even if its grant was slow to arrive or has
+    /// waited for another limit.
+    private func renewIfOld(_ grant: Grant) {
+        guard cluster.clock.now - grant.requestedAt > UsageLimiter.maximumGrantAge else { return }
+        // The request does not wait for this task, because the renewal could be as old as the grant when it returns.
+        // The rate limit bounds the number of these tasks.
+        Task {
+            // If this fails, the request only stops counting a little early.
+            _ = try? await grant.grain.send(Quota.Renew(amount: 1, expiry: grant.expiry, time: UsageLimiter.minute))
+        }
+    }
+
+    private func reserve(_ reservation: Quota.Reserve, of name: String) async throws(ModelError) -> Grant {
         let end = ContinuousClock.now + UsageLimiter.maximumWait
         while true {
             let grain: GrainReference<Quota>
             let decision: Quota.Decision
+            let requestedAt = cluster.clock.now
             do {
                 grain = try cluster.grain(Quota.self, key: name)
                 // A cancelled call could still reserve the amount, and nothing would settle it.
@@ -163,11 +183,13 @@ package struct UsageLimiter: ModelRequestLimiter {
                     cause: error,
                     isRetriable: true)
             }
-            guard case .rejected(let left, let milliseconds) = decision else { return grain }
-            guard let milliseconds, milliseconds < UsageLimiter.maximumRefillDelay else {
-                throw UsageLimiter.exhausted(name, needed: reservation.amount, left: left)
+            let wait: Duration
+            switch decision {
+            case .granted(let expiry): return Grant(grain: grain, expiry: expiry, requestedAt: requestedAt)
+            case .rejected(_, let milliseconds?) where milliseconds < UsageLimiter.maximumRefillDelay:
+                wait = .milliseconds(milliseconds)
+            case .rejected(let left, _): throw UsageLimiter.exhausted(name, needed: reservation.amount, left: left)
             }
-            let wait = Duration.milliseconds(milliseconds)
             guard ContinuousClock.now + wait < end else {
                 throw ModelError(
                     .rateLimited, "The limit \"\(name)\" is exhausted for the next \(wait).", isRetriable: true,
