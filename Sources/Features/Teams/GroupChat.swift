@@ -11,6 +11,9 @@ struct GroupChat {
     private static let endWord = "FINISHED"
     /// The number of messages after which a discussion ends, unless a termination condition sets another.
     private static let defaultMaximumMessages = 20
+    /// The number of Unicode scalars of the moderator's reply that are read. The words of a long reply would take many
+    /// times its size in the silo's memory.
+    private static let maximumChoiceLength = 2_000
 
     let method: SpeakerSelection.Method
     let answerFrom: String?
@@ -62,7 +65,8 @@ struct GroupChat {
             var request = discussion.request(
                 for: nil, followedBy: "The participants are:\n\(discussion.team.roster)\nWho speaks next?")
             for attempt in 1...2 {
-                let text = try await discussion.askCoordinator(request, step: "speaker #\(turn).\(attempt)").text
+                let reply = try await discussion.askCoordinator(request, step: "speaker #\(turn).\(attempt)")
+                let text = String(reply.text.unicodeScalars.prefix(GroupChat.maximumChoiceLength))
                 let words = text.split { !$0.isLetter && !$0.isNumber && !"._-".contains($0) }
                     .map { $0.hasSuffix(".") ? $0.dropLast() : $0 }
                 let named = members.filter { member in

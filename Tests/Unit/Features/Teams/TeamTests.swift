@@ -136,6 +136,16 @@ extension TestCluster {
         }
     }
 
+    @Test func onlyTheStartOfAModeratorsReplyIsRead() async throws {
+        let choice = "b" + String(repeating: " word", count: 1_000) + " c"
+        let model = ScriptedModel { $0.speaker.count == 1 ? "text" : choice }
+        let team = Team("moderated", .groupChat([a, b, c], speaker: .model()), until: [.maxMessages(1)])
+        let cluster = try await TestCluster(Application(agents: [team.agent]), model: model)
+        let run = try await cluster.run(team)
+        _ = try await run.result()
+        #expect(try await cluster.speakers(of: run.id) == ["b"])
+    }
+
     @Test func personSpeaksThroughAnApprovalRequest() async throws {
         let team = Team("panel", .groupChat([a, Team.Person("dana", group: "experts")]), until: [.maxMessages(5)])
         let cluster = try await TestCluster(Application(agents: [team.agent]), model: echo)
