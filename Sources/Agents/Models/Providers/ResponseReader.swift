@@ -115,7 +115,9 @@ final class ResponseReader: Sendable {
             isDone = isDone || chunk == nil
         }
         let decoded = format.finish()
-        let length = decoded.toolCalls.reduce(decoded.text.utf8.count) { $0 + $1.arguments.utf8.count }
+        let length = decoded.toolCalls.reduce(decoded.text.utf8.count) {
+            $0 + $1.id.utf8.count + $1.name.utf8.count + $1.arguments.utf8.count
+        }
         guard length + decoded.reasoning.utf8.count <= ResponseReader.maximumSize else { throw ResponseReader.tooLarge }
         return decoded
     }

@@ -168,7 +168,11 @@ struct ChatCompletionsFormat: WireFormat {
         guard toolCalls == .null || toolCalls.arrayValue != nil else {
             throw DecodedResponse.bad("The tool calls of the response are \(toolCalls.kind).")
         }
-        for call in toolCalls.arrayValue ?? [] { merge(call: call, isComplete: isComplete) }
+        for call in toolCalls.arrayValue ?? [] {
+            merge(call: call, isComplete: isComplete)
+            // Stop early, because each delta searches the earlier calls.
+            guard calls.count <= DecodedResponse.maximumToolCalls else { throw DecodedResponse.tooManyToolCalls }
+        }
         response.append(chunks)
         return chunks
     }

@@ -108,6 +108,10 @@ struct DecodedResponse {
     var model: String?
     var usage: TokenUsage?
 
+    /// The maximum number of tool calls in a response. Even a rejected call takes a task and a transcript entry.
+    static let maximumToolCalls = 1_000
+    static let tooManyToolCalls = bad("The response has more than \(maximumToolCalls) tool calls.")
+
     /// The known finish reasons of all providers, in lowercase. Any other reason is an error.
     private static let finishReasons: [ChatResponse.FinishReason: Set<String>] = [
         .stop: [
@@ -129,6 +133,7 @@ struct DecodedResponse {
                 .connectionFailed, "The stream was interrupted after \(text.utf8.count) bytes of text.",
                 isRetriable: true)
         }
+        guard toolCalls.count <= DecodedResponse.maximumToolCalls else { throw DecodedResponse.tooManyToolCalls }
         guard reason != "model_context_window_exceeded" else {
             throw ModelError(.contextLengthExceeded, "The context window filled up during the response.")
         }

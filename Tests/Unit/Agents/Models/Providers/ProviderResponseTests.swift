@@ -130,6 +130,17 @@ import Testing
         ("only reasoning", .vLLM, { .completion(["content": "<think>Hm"], isStreamed: $0) }),
         ("missing call", .vLLM, { .completion(["content": "I will."], finish: "tool_calls", isStreamed: $0) }),
         ("nameless call", .vLLM, { .completion(["tool_calls": [call, ["index": 1, "id": "x"]]], isStreamed: $0) }),
+        (
+            "too many calls", .vLLM,
+            { .completion(["tool_calls": .array(Array(repeating: call, count: 1_001))], isStreamed: $0) }
+        ),
+        (
+            "too many blocks with calls", .anthropic,
+            {
+                .blocks(
+                    Array(repeating: ["type": "tool_use", "name": "look", "input": [:]], count: 1_001), isStreamed: $0)
+            }
+        ),
         ("numeric content", .vLLM, { .completion(["content": 7], isStreamed: $0) }),
         ("no blocks", .anthropic, { .blocks([], isStreamed: $0) }),
         ("failed", .openAI, { .items([["type": "function_call", "name": "look"]], status: "failed", isStreamed: $0) }),
