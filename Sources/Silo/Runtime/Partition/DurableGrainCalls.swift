@@ -118,50 +118,56 @@ final class DurableGrainCalls: PartitionComponent {
 
     // MARK: Queries
 
+    /// The outcome of an attempt to answer a query. It holds nothing of the grain, which may be evicted while the query
+    /// waits.
+    private enum QueryAttempt {
+        /// The query was evaluated. The answer is `nil` if the grain has none yet.
+        case evaluated(Result<GrainCallReply?, OrchestraError>, version: UInt64, epoch: Int, claim: Int64)
+        case wait(QueryWait)
+        /// The grain has no state, but the records that create it may not have been consumed yet.
+        case needsInputEnds
+        /// The query is too expensive to run without a place in its tenant's queue.
+        case needsQueue
+    }
+
+    /// A query, and the waits that it has been through.
+    private struct PendingQuery {
+        var request: GrainCallRequest
+        let kind: any DurableKind
+        let reading: ReadElements?
+        let deadline: ContinuousClock.Instant
+        var hasReadEnds = false
+        var hasWaited = false
+    }
+
     private func query(
         _ request: GrainCallRequest, kind: any DurableKind, deadline: ContinuousClock.Instant
     ) async throws(OrchestraError) -> GrainCallReply {
         guard kind.hasQuery(request.method) else {
             throw .noHandler("query", request.method, of: "grain type \(kind.type)", has: kind.queries)
         }
-        let reading = try ReadElements(request, kind)
-        var request = request
-        var hasReadEnds = false
-        var hasWaited = false
+        var query = PendingQuery(
+            request: request, kind: kind, reading: try ReadElements(request, kind), deadline: deadline)
+        var needsQueue = false
         while true {
-            let epoch = epoch
-            switch partition.lookUp(request, readsList: reading != nil, hasWaited: hasWaited, until: deadline) {
-            case .failed(let error): throw error
+            let outcome =
+                if exchange(&needsQueue, with: false) {
+                    try await queue(request) { () async throws(OrchestraError) in
+                        try await attempt(query, mustQueue: false)
+                    }
+                } else {
+                    try await attempt(query, mustQueue: request.queuingTenant != nil)
+                }
+            switch outcome {
+            case .needsQueue: needsQueue = true
             case .wait(let wait):
                 requestTick()
                 try await wait.value()
-                hasWaited = true
-            case .notResident:
-                try await load(for: request)
-                // The grain may have reminders.
-                requestTick()
-            case .at(let record, let live, let claim, let lists):
-                storage.didUse(request.grain)
-                // The records that create the grain may not have been consumed yet. A query from a turn does not wait
-                // for them, because they may be waiting for that turn.
-                if record == nil, !hasReadEnds, request.kind != .read {
-                    try await waitForEnds(request, deadline)
-                    hasReadEnds = true
-                    continue
-                }
-                let evaluator = QueryEvaluator(runtime: runtime)
-                // One commit can wake thousands of queries, so a tenant's quick ones queue too after they have waited.
-                let mustQueue = hasWaited && request.queuingTenant != nil
-                let answer =
-                    if !mustQueue, isQuick(request, kind: kind, record: record, lists: lists) {
-                        await evaluator.answer(
-                            request, kind: kind, reading: reading, record: record, live: live, lists: lists)
-                    } else {
-                        try await offload(request) { [request] in
-                            await evaluator.answer(
-                                request, kind: kind, reading: reading, record: record, live: live, lists: lists)
-                        }
-                    }
+                query.hasWaited = true
+            case .needsInputEnds:
+                try await waitForEnds(request, deadline)
+                query.hasReadEnds = true
+            case .evaluated(let answer, let version, let epoch, let claim):
                 // The lease is checked after the state was read, which proves that no other silo had changed the state.
                 guard hasLease(in: epoch) else {
                     try await waitForLease(request, deadline)
@@ -174,26 +180,62 @@ final class DurableGrainCalls: PartitionComponent {
                     throw OrchestraError(
                         .notFound, "The grain \(request.grain) has no answer to \(request.method) yet.")
                 }
-                request.newerThan = UInt64(clamping: record?.version ?? 0)
+                query.request.newerThan = version
             }
         }
     }
 
-    /// Loads the grain of a query. A tenant loads only a few at a time, because a grain can be large.
+    /// Looks up the grain and evaluates the query.
+    ///
+    /// - Parameter mustQueue: Whether the query needs a place in its tenant's queue before it does anything expensive.
+    private func attempt(_ query: PendingQuery, mustQueue: Bool) async throws(OrchestraError) -> QueryAttempt {
+        let request = query.request
+        while true {
+            let epoch = epoch
+            switch partition.lookUp(
+                request, readsList: query.reading != nil, hasWaited: query.hasWaited, until: query.deadline)
+            {
+            case .failed(let error): throw error
+            case .wait(let wait): return .wait(wait)
+            case .notResident:
+                if mustQueue { return .needsQueue }
+                try await load(for: request)
+                // The grain may have reminders.
+                requestTick()
+            case .at(let record, let live, let claim, let lists):
+                storage.didUse(request.grain)
+                // A query from a turn does not wait for records, because they may be waiting for that turn.
+                if record == nil, !query.hasReadEnds, request.kind != .read { return .needsInputEnds }
+                // One commit can wake thousands of queries, so a tenant's quick ones queue too after they have waited.
+                let wasWoken = query.hasWaited && request.queuingTenant != nil
+                let runsInline = !wasWoken && isQuick(request, kind: query.kind, record: record, lists: lists)
+                if mustQueue, !runsInline { return .needsQueue }
+                let evaluator = QueryEvaluator(runtime: runtime)
+                let evaluate: @Sendable () async -> Result<GrainCallReply?, OrchestraError> = {
+                    await evaluator.answer(
+                        request, kind: query.kind, reading: query.reading, record: record, live: live, lists: lists)
+                }
+                let answer =
+                    if runsInline {
+                        await evaluate()
+                    } else {
+                        await executor.offload(for: request.queuingTenant ?? .none, evaluate)
+                    }
+                return .evaluated(answer, version: UInt64(clamping: record?.version ?? 0), epoch: epoch, claim: claim)
+            }
+        }
+    }
+
+    /// Loads the grain of a query from the local store.
     private func load(for query: GrainCallRequest) async throws(OrchestraError) {
-        let tenant = query.queuingTenant ?? .none
-        let loaded: Void?
         do {
-            loaded = try await context.queryQueues.runUnlessCancelled(for: tenant) { () throws(KafkaError) in
-                // Another query may have loaded the grain while this one was waiting.
-                guard !partition.state.isResident(query.grain) else { return }
-                let skipped = try await storage.load([query.grain], skipsLarge: true)
-                if !skipped.large.isEmpty { try await storage.loadInParts(query.grain, queuingTenant: tenant) }
+            let skipped = try await storage.load([query.grain], skipsLarge: true)
+            if !skipped.large.isEmpty {
+                try await storage.loadInParts(query.grain, queuingTenant: query.queuingTenant ?? .none)
             }
         } catch {
             throw OrchestraError(.unavailable, "Could not load \(query.grain).", nextStep: "Try again.", cause: error)
         }
-        guard loaded != nil else { throw .late(query) }
     }
 
     /// Returns whether a query can run on the silo's executor, because it runs no application code and reads little

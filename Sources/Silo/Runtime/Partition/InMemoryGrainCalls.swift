@@ -62,12 +62,9 @@ final class InMemoryGrainCalls: PartitionComponent {
         guard request.kind == .command else {
             while true {
                 try await waitForLease(request, epoch: epoch, deadline: deadline)
-                let now = context.clocks.monotonic()
-                if let found = try queryState(request, kind, at: now, in: epoch) {
-                    let answer = try await offload(request) { [runner] in
-                        Result { () throws(OrchestraError) in try runner.query(request, kind: kind, found: found) }
-                    }
-                    return try answer.get()
+                if try queryState(request, kind, at: context.clocks.monotonic(), in: epoch) != nil {
+                    guard let reply = try await evaluateInQueue(request, kind, in: epoch) else { continue }
+                    return reply
                 }
                 let wait = try partition.wait(inMemory: request, until: deadline)
                 requestTick()
@@ -90,6 +87,20 @@ final class InMemoryGrainCalls: PartitionComponent {
             throw InMemoryGrainCalls.ranWithoutLease(request, error)
         }
         return reply
+    }
+
+    /// Evaluates a query on another thread. Returns `nil` if the query has to wait again when its turn comes.
+    private func evaluateInQueue(
+        _ request: GrainCallRequest, _ kind: any InMemoryKind, in epoch: Int
+    ) async throws(OrchestraError) -> GrainCallReply? {
+        try await queue(request) { () async throws(OrchestraError) in
+            guard let found = try queryState(request, kind, at: context.clocks.monotonic(), in: epoch) else {
+                return nil
+            }
+            return try await executor.offload(for: request.queuingTenant ?? .none) {
+                [runner] () throws(OrchestraError) in try runner.query(request, kind: kind, found: found)
+            }
+        }
     }
 
     /// Returns the grain's state for a query.
@@ -155,11 +166,12 @@ final class InMemoryGrainCalls: PartitionComponent {
     ) -> Result<GrainCallReply, OrchestraError>? {
         let end: InMemoryActivations.End =
             switch result {
-            case .success(let result): turn.completes ? .completed : .changed(result.grain, bufferSize: turn.bufferSize)
+            case .success(let result): turn.completes ? .completed : .changed(result.grain)
             case .failure: .failed
             }
+        let bufferScan = partition.inMemory.nextBufferScan
         let (counts, next, queries) = partition.finish(start, end, turnTime: turn.now, at: now)
-        if turn.bufferSize > 0, partition.inMemory.nextBufferScan != nil { requestTick() }
+        if partition.inMemory.nextBufferScan != bufferScan { requestTick() }
         if let next { begin(next) }
         for query in queries { query.wake() }
         guard counts else { return nil }

@@ -1,16 +1,16 @@
 import OrchestraCore
 
 extension PartitionComponent {
-    /// Evaluates a query on another thread than the silo's, after the earlier queries of its tenant.
+    /// Runs the expensive part of a query after the earlier queries of its tenant.
+    ///
+    /// Look up the grain's state only inside `work`. Otherwise, each waiting query would keep its own version of the
+    /// state in memory, and no limit would count it.
     ///
     /// - Throws: ``OrchestraError`` with `deadlineExceeded` if the call is abandoned while it waits.
-    func offload<Answer: Sendable>(
-        _ query: GrainCallRequest, evaluate: @Sendable () async -> Answer
+    func queue<Answer>(
+        _ query: GrainCallRequest, work: () async throws(OrchestraError) -> Answer
     ) async throws(OrchestraError) -> Answer {
-        guard let tenant = query.queuingTenant else { return await executor.offload(evaluate) }
-        let answer = await context.queryQueues.runUnlessCancelled(for: tenant) {
-            await executor.offload(for: tenant, evaluate)
-        }
+        let answer = try await context.queryQueues.runUnlessCancelled(for: query.queuingTenant ?? .none, work)
         guard let answer else { throw .late(query) }
         return answer
     }

@@ -6,6 +6,8 @@ struct FIFOQueue<Element> {
     /// The earlier elements, in reverse order.
     private var oldest: [Element] = []
 
+    var isEmpty: Bool { newest.isEmpty && oldest.isEmpty }
+
     mutating func append(_ element: Element) { newest.append(element) }
 
     mutating func popFirst() -> Element? {

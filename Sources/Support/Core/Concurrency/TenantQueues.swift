@@ -47,6 +47,11 @@ package final class TenantQueues: Sendable {
         try await run(in: Owner(tenant: tenant), operation)
     }
 
+    /// Returns whether any operation of a tenant waits for its turn.
+    package func hasWaiters(for tenant: Tenant) -> Bool {
+        queues.withLock { $0[Owner(tenant: tenant)]?.waiting.isEmpty == false }
+    }
+
     private func run<Value, Failure>(
         in owner: Owner, _ operation: () async throws(Failure) -> Value
     ) async throws(Failure) -> Value? {
