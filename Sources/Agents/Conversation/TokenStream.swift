@@ -6,7 +6,7 @@ import Synchronization
 /// Buffers a model's response for subscribers while the model generates it and its tools run.
 ///
 /// The buffer exists only in memory, and a model request never waits for it.
-struct TokenStream: InMemoryGrain, BuiltInGrain, Codable {
+struct TokenStream: BufferingGrain, BuiltInGrain, Codable {
     static let type: GrainType = "conversation-speech"
     static let access = AccessPolicy<Self>([.query(Read.self, if: { try $0.authorizeRead($1) })])
 
@@ -58,9 +58,10 @@ struct TokenStream: InMemoryGrain, BuiltInGrain, Codable {
         var start: Position
     }
 
+    var bufferSize: Int { chunk?.contentSize ?? 0 }
+
     static let handlers = Handlers<Self> {
         Command(Append.self) { stream, command, turn in
-            defer { turn.bufferSize = stream.chunk?.contentSize ?? 0 }
             // Order responses by run and transcript index first, because attempt ids depend on the workers' clocks.
             let new = command.chunk
             if let other = stream.chunk,
@@ -79,8 +80,7 @@ struct TokenStream: InMemoryGrain, BuiltInGrain, Codable {
             }
             return stream.chunk?.end
         }
-        Command(Release.self) { stream, command, turn in
-            defer { turn.bufferSize = stream.chunk?.contentSize ?? 0 }
+        Command(Release.self) { stream, command, _ in
             guard stream.chunk?.attempt == command.attempt else { return false }
             stream.chunk?.text = ""
             stream.chunk?.reasoning = ""

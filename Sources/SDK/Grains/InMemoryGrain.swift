@@ -50,6 +50,12 @@ extension InMemoryGrain where Self: AvroRecord {
     public static var stateFormat: StateFormat<Self> { .none }
 }
 
+/// A built-in grain that buffers its users' data. The silo discards it if its tenant buffers too much.
+package protocol BufferingGrain: InMemoryGrain {
+    /// The approximate memory of the buffered data, in bytes.
+    var bufferSize: Int { get }
+}
+
 /// The context in which an ``InMemoryGrain`` handles one command.
 ///
 /// The turn runs until the caller's deadline. After that, it is cancelled, its changes are discarded and the caller
@@ -70,9 +76,6 @@ public struct InMemoryTurn: Sendable {
     let deadline: ContinuousClock.Instant
     let host: Host
     package var completes = false
-    /// The size of the users' data that the grain holds after this turn, in bytes. A built-in grain that buffers such
-    /// data sets it in every command, so that the silo can discard the grain if its tenant buffers too much.
-    package var bufferSize = 0
 
     /// The parts of the silo that a turn needs to call other grains.
     package final class Host: Sendable {

@@ -28,8 +28,7 @@ package struct InMemoryActivations: Sendable {
 
     /// The outcome of a turn.
     package enum End: Sendable {
-        /// `bufferSize` is the turn's ``InMemoryTurn/bufferSize``.
-        case changed(any Grain, bufferSize: Int)
+        case changed(any Grain)
         case completed
         /// The turn threw an error, so the grain is unchanged.
         case failed
@@ -151,8 +150,10 @@ package struct InMemoryActivations: Sendable {
         activations.values[place].running = nil
         activations.values[place].lastUsed = now
         switch end {
-        case .changed(let value, let bufferSize):
-            buffers.setSize(bufferSize, of: start.grain, at: now)
+        case .changed(let value):
+            if let buffer = value as? any BufferingGrain {
+                buffers.setSize(buffer.bufferSize, of: start.grain, at: now)
+            }
             // Derive the version from the clock, so that it exceeds the versions from a silo that hosted the grain
             // before.
             lastVersion = max(lastVersion + 1, UInt64(clamping: turnTime.millisecondsSinceEpoch) * 1_000)

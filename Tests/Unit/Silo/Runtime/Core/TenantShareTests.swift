@@ -2,6 +2,7 @@ import OrchestraCore
 import OrchestraGrains
 import Testing
 
+@testable import OrchestraAgents
 @testable import OrchestraSilo
 
 /// Tests that one tenant cannot fill any of the queues and tables of a partition.
@@ -79,12 +80,14 @@ import Testing
 
     @Test func aTenantsAbandonedBuffersAreDiscarded() throws {
         var grains = InMemoryActivations(limits: GrainLimits())
+        var stream = TokenStream()
+        stream.chunk = TokenStream.Chunk(entryIndex: 0, attempt: 1, text: String(repeating: "a", count: 1_000_000))
         func buffer(_ key: String, afterSeconds seconds: Int) throws -> GrainID {
             let grain = try GrainID(type: "counter", key: key)
             let instant = now + .seconds(seconds)
             let begun = grains.begin(here: grain, at: instant)
             _ = grains.finish(
-                try #require(begun), .changed(Counter(), bufferSize: 1 << 20), turnTime: .now, at: instant)
+                try #require(begun), .changed(stream), turnTime: .now, at: instant)
             return grain
         }
         let other = try buffer("~acme~a", afterSeconds: 0)
