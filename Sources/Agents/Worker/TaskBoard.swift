@@ -455,7 +455,11 @@ package struct TaskBoard: Sendable {
 
     private static func size(_ ticket: Ticket) -> Int {
         // The constant covers the ticket itself and the other fields of its task.
-        let value = ticket.record.value?.count ?? 0
-        return (ticket.task == nil ? value : 2 * value) + (ticket.record.key?.count ?? 0) + 600
+        let fixed = (ticket.record.key?.count ?? 0) + 600
+        guard let task = ticket.task else { return fixed + (ticket.record.value?.count ?? 0) }
+        if let value = ticket.record.value { return fixed + 2 * value.count }
+        // The input was dropped, but users also influence the length of these fields.
+        let fields = [task.taskId, task.workflowId, task.agent, task.fairnessKey, task.caller ?? ""]
+        return fields.reduce(fixed) { $0 + $1.utf8.count }
     }
 }

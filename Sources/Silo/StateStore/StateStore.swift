@@ -9,7 +9,7 @@ import OrchestraSQLite
 /// which is verified when the value is read. The methods block, and only one thread may use a store at a time.
 package final class StateStore {
     /// The version of the tables. A store with another version is discarded.
-    private static let formatVersion = 2
+    private static let formatVersion = 3
 
     private static let schema = """
         CREATE TABLE checkpoint (identity TEXT, next INT, complete_at INT, required_sequence INT);

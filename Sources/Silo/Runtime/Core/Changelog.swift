@@ -141,7 +141,12 @@ extension GrainStateRecord {
     /// The approximate size of the record in memory, in bytes.
     package var footprint: Int {
         (state?.count ?? 0) + 192 + timers.reduce(0) { $0 + $1.name.utf8.count + ($1.caller?.utf8.count ?? 0) + 32 }
-            + lists.reduce(0) { $0 + $1.name.utf8.count + 32 }
+            + lists.reduce(0) { $0 + $1.name.utf8.count + 32 } + attributesFootprint
+    }
+
+    /// The size of the search attributes. The state contains them too, but it may be compressed.
+    private var attributesFootprint: Int {
+        listing?.attributes.reduce(0) { $0 + $1.key.utf8.count + $1.value.utf8.count + 32 } ?? 0
     }
 }
 

@@ -30,6 +30,8 @@ package struct PartitionState: Sendable {
     package var stored: StoredGrains?
     /// The grains that are resident although they have no record, because they were deleted or were not found.
     private var absent: Set<GrainID> = []
+    /// The memory of an absent grain with the longest key, in bytes.
+    private static let absentGrainSize = 640
     package private(set) var replies = ReplyLog()
     package private(set) var lists = ListStore()
     /// The last committed progress record, or `nil` if no batch has committed yet.
@@ -52,7 +54,7 @@ package struct PartitionState: Sendable {
     /// The total size of the grain records, replies and lists, in bytes.
     package var stateBytes: Int { grainBytes + replies.bytes + lists.bytes + (stored?.bytes ?? 0) }
     /// The size of the resident grains and their lists, in bytes.
-    package var residentBytes: Int { grainBytes + lists.bytes + 100 * absent.count }
+    package var residentBytes: Int { grainBytes + lists.bytes + PartitionState.absentGrainSize * absent.count }
     /// The number of grains, including those that are only in the local store.
     package var grainCount: Int { grains.count + (stored?.count ?? 0) }
     private(set) var live: LiveGrains

@@ -319,7 +319,8 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
         context.origin.serviceIdentity = configuration.serviceIdentity
         context.tenantUsage = { [weak self] tenant in
             let runtimes = self?.assumeIsolated { $0.runtimes } ?? []
-            return runtimes.reduce(StoredSize()) { sum, runtime in sum + runtime.assumeIsolated { $0.usage(of: tenant) }
+            return runtimes.reduce(StoredSize()) { sum, runtime in
+                sum + runtime.assumeIsolated { $0.usage(of: tenant) }
             }
         }
         return SiloPartitions(
