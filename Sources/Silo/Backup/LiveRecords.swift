@@ -35,6 +35,7 @@ struct LiveRecords {
     /// Passes over a record for the second time, and returns whether it is live. The changelog must come first.
     mutating func keeps(_ record: ProducerRecord, codec: RecordCodec) async throws -> Bool {
         selected += 1
+        if record.topic == Topics.deadLetters { return try await LiveRecords.keeps(deadLetter: record, codec: codec) }
         guard record.topic == Topics.state else {
             return !record.isTaskOrResult || !deletedWorkflows.contains(record.key ?? [])
         }
@@ -49,6 +50,16 @@ struct LiveRecords {
             if !lists.contains(where: { $0.name == DurableList.journal.name }) { deletedWorkflows.insert(id) }
             return true
         default: return true
+        }
+    }
+
+    /// Omits the dead letters of failed tasks. They quote their tasks, whose workflows may have been deleted since.
+    private static func keeps(deadLetter record: ProducerRecord, codec: RecordCodec) async throws -> Bool {
+        do throws(AvroError) {
+            return try await !codec.decode(DeadLetter.self, from: record.value ?? []).isOfFailedTask
+        } catch {
+            guard !error.isRetriable else { throw error.orchestraError }
+            return true
         }
     }
 

@@ -532,6 +532,14 @@ class TestProvenance(ChannelCase):
         self.boss.finish(self.boss.call("DELETE", "/v1/users/ada")["workflowId"])
         eventually("the delivery is deleted", lambda: not journal.search(backup_contents(self.cluster)), 15)
 
+    def test_a_backup_omits_the_dead_letter_of_a_deleted_workflow(self):
+        id = self.ada.start("conversation", {"agent": "capped", "input": "Hn4Qz8Wk2"})
+        assert self.ada.finish(id)["status"] == "failed"
+        operator = key_user(self.cluster, "operator", "cluster:read")
+        eventually("the task is a dead letter", lambda: id in str(operator.get("/v1/dead-letters")))
+        self.boss.call("DELETE", f"/v1/workflows/{id}")
+        assert "Hn4Qz8Wk2" not in backup_contents(self.cluster)
+
     def test_a_new_conversation_can_reuse_the_message_ids_of_a_deleted_one(self):
         for _ in range(2):
             assert "event: answer" in say(self.ada, "chat", "scribe", "hello", message="1")

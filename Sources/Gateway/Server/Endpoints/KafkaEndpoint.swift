@@ -161,9 +161,7 @@ struct KafkaEndpoint: Sendable {
                 nextStep:
                     "Start the workflow or send the command yourself, or ask the producer to send the record again.")
         }
-        let isPoisonTask =
-            AgentPool.isTaskTopic(letter.topic) && letter.code == OrchestraError.Code.poisonMessage.rawValue
-        guard letter.code != Topics.failedTaskCode, !isPoisonTask else {
+        guard !letter.isOfFailedTask else {
             let workflow = String(decoding: record.key ?? [], as: UTF8.self)
             throw Problem(
                 .conflict, code: "conflict",

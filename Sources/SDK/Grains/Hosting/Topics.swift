@@ -1,4 +1,5 @@
 import OrchestraCore
+package import OrchestraRecords
 
 /// The topics of a cluster.
 package enum Topics {
@@ -19,4 +20,12 @@ package enum Topics {
     package static let failedTaskCode = "agentFailed"
     /// The code of the dead letter for a record of an external topic.
     package static let undeliverableCode = "undeliverable"
+}
+
+extension DeadLetter {
+    /// Whether this is the dead letter of a task whose workflow records the failure. Such a task cannot be replayed.
+    package var isOfFailedTask: Bool {
+        AgentPool.isTaskTopic(topic)
+            && (code == Topics.failedTaskCode || code == OrchestraError.Code.poisonMessage.rawValue)
+    }
 }
