@@ -1,7 +1,7 @@
 """Tests that the replies which make a tenant's commands idempotent cannot fill the memory of a silo."""
 
 import pytest
-from channels import RUN, ChannelCase
+from channels import READ, RUN, ChannelCase
 
 
 @pytest.mark.cluster(shared=False, partitions=2, settings={"quota.tenant.reply.bytes": 40_000})
@@ -23,3 +23,9 @@ class TestRecordedReplies(ChannelCase):
         assert self.add(mallory, None)[0] == 200
         assert "event: answer" in mallory.call("POST", "/v1/conversations/chat", {"agent": "clerk", "text": "Hi."})
         assert self.add(self.user("ada", "grains:call", tenant="other"), "key")[0] == 200
+
+    def test_a_flood_of_commands_cannot_prevent_the_deletion_of_its_user(self):
+        mallory = self.user("mallory", "grains:call")
+        boss = self.user("boss", f"{READ},workflows:manage")
+        assert any(self.add(mallory, None)[0] == 503 for _ in range(300))
+        assert boss.send("DELETE", "/v1/users/mallory")[0] == 202

@@ -447,7 +447,7 @@ package struct GrainJob: Sendable {
             try checkQuota(after: turn, result.grain, input)
             try checkGrainQuota(after: turn, input)
         }
-        let recordedReply = try replyToRecord(result, input)
+        let recordedReply = try replyToRecord(result, of: turn, input)
         let kept = try timersAfter(turn, input, limit: limits.maximumTimers)
         var outgoing = turn.outputs.outgoing
         if let reply = try reply(result.reply, to: input.replyAddress, of: turn) { outgoing.append(reply) }
@@ -473,7 +473,7 @@ package struct GrainJob: Sendable {
     }
 
     /// Returns the reply to record if the input is a call. Throws if the tenant's ``ReplyQuota`` has no room for it.
-    private func replyToRecord(_ result: HandlerResult, _ input: TurnInput) throws -> CompletedReply? {
+    private func replyToRecord(_ result: HandlerResult, of turn: Turn, _ input: TurnInput) throws -> CompletedReply? {
         guard case .call(let call) = input.source else { return nil }
         let limits = kind.environment.limits
         let reply = CompletedReply(call.request, reply: result.reply ?? [], at: now, limits: limits)
@@ -481,7 +481,7 @@ package struct GrainJob: Sendable {
         let tenant = Tenant(owning: grain.key)
         guard let used = usage[tenant] else { return reply }
         try ReplyQuota(tenant: tenant, used: used, limits: limits)
-            .check(reply, to: input.caller, isEssential: kind.isEssential(call.request))
+            .check(reply, to: input.caller, isEssential: kind.isEssential(call.request) || turn.outputs.freesStorage)
         return reply
     }
 
