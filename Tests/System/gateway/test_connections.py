@@ -168,10 +168,14 @@ class TLS12Client:
         second = hmac.digest(secret, first, "sha256")
         return b"".join(hmac.digest(secret, block + seed, "sha256") for block in (first, second))
 
-    def send(self, kind, text):
+    def send(self, kind, *texts):
+        """Sends one record for each text."""
+        self.connection.sendall(b"".join(self.record(kind, text) for text in texts))
+
+    def record(self, kind, text):
         number, prefix = struct.pack(">Q", next(self.numbers)), bytes([kind, 3, 3])
         body = number + self.cipher.encrypt(self.salt + number, text, number + prefix + struct.pack(">H", len(text)))
-        self.connection.sendall(prefix + struct.pack(">H", len(body)) + body)
+        return prefix + struct.pack(">H", len(body)) + body
 
 
 class TestTLS:
@@ -200,6 +204,28 @@ class TestTLS:
                 client.connection.sendall(bytes(1 << 20))
                 peak = max(peak, gateway.memory_info().rss)
         assert peak - before < 30 << 20
+
+    def test_a_request_overtakes_the_tiny_records_of_another_address(self, client, tmp_path):
+        probe = b"GET /health/live HTTP/1.1\r\nHost: localhost\r\n\r\n"
+        long_probe = probe.replace(b"/l", b"/" * 250 + b"l")
+        gateway = psutil.Process(self.cluster.pids()["gateway-1"])
+        with contextlib.ExitStack() as cleanup:
+            flood = []
+            for _ in range(300):
+                connection = socket.create_connection(client.connection.getpeername(), 60, ("127.0.0.2", 0))
+                flood.append(TLS12Client(cleanup.enter_context(connection), tmp_path / "keys.log"))
+                flood[-1].send(APPLICATION_DATA, probe)
+                assert connection.recv(4_096)
+            # All input has arrived when the gateway continues, and the victim's is the last.
+            gateway.suspend()
+            try:
+                for attacker in flood:
+                    attacker.send(APPLICATION_DATA, *(bytes([byte]) for byte in long_probe))
+                client.send(APPLICATION_DATA, probe)
+            finally:
+                gateway.resume()
+            assert client.connection.recv(4_096)
+            assert len(select.select([attacker.connection for attacker in flood], [], [], 0)[0]) < 100
 
     def test_a_client_that_keeps_renegotiating_is_disconnected(self, client):
         # The gateway refuses each empty ClientHello with an alert, which no budget would count.
