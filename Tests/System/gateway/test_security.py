@@ -218,6 +218,13 @@ class TestSecurity(ClusterCase):
         assert rotated.send("POST", "/v1/workflows/s/resume")[1]["status"] == "running"
         rotated.send("POST", "/v1/workflows/s/cancel")
 
+    def test_creating_and_revoking_a_key_are_audited(self):
+        ada = self.user("audited", tenant="acme")
+        ada.revoke()
+        for action in ("createKey", "revokeKey"):
+            assert re.search(f"action={action} audit=true key={ada.id} name=audited .*tenant=acme", self.cluster.logs())
+        assert ada.key not in self.cluster.logs()
+
     def test_the_provider_api_key_is_never_leaked(self):
         eve = self.user("curious")
         answers = [chat(eve, f"echo {status}") for status in (400, 401)]

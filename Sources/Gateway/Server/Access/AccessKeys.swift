@@ -1,4 +1,5 @@
 import Crypto
+import Logging
 package import OrchestraCore
 package import OrchestraGrains
 import OrchestraWorkflows
@@ -60,6 +61,7 @@ package struct AccessKeys: BuiltInGrain, Codable {
     /// The minimum time for which an expired key is kept. A response can continue for an hour after its key has
     /// expired, and a gateway treats a missing key as revoked.
     private static let expiredKeyRetention = Duration.seconds(2 * 3_600)
+    private static let logger = Logger(label: "orchestra.keys")
 
     package private(set) var keys: [AccessKey] = []
 
@@ -96,9 +98,10 @@ package struct AccessKeys: BuiltInGrain, Codable {
                     nextStep: "Revoke unused keys.")
             }
             keys.keys.append(add.key)
+            audit("createKey", of: add.key, by: turn.caller)
             return NoReply()
         }
-        Command(Revoke.self) { keys, revoke, _ in
+        Command(Revoke.self) { keys, revoke, turn in
             let found = keys.keys.filter { $0.id == revoke.key || $0.name == revoke.key }
             guard found.count == 1 else {
                 throw OrchestraError(
@@ -106,11 +109,22 @@ package struct AccessKeys: BuiltInGrain, Codable {
                     nextStep: "Specify the key by its id. Run `keys list` to see the ids.")
             }
             keys.keys.removeAll { $0.id == found[0].id }
+            audit("revokeKey", of: found[0], by: turn.caller)
             return found[0]
         }
         Query(IsKeyActive.self) { keys, query in
             keys.keys.contains { key in key.id == query.id && key.expiresAt.map { $0 > query.at } ?? true }
         }
         Query(List.self) { keys, _ in keys.keys }
+    }
+
+    /// Logs a change of the keys. A turn that is retried logs it again.
+    private static func audit(_ action: String, of key: AccessKey, by caller: Caller) {
+        logger.audit(
+            action, by: caller, workflow: nil,
+            [
+                "key": "\(key.id)", "name": "\(key.name)", "tenant": "\(key.tenant == .none ? "-" : key.tenant.name)",
+                "scopes": "\(key.scopes.map(\.rawValue).joined(separator: ","))",
+            ])
     }
 }
