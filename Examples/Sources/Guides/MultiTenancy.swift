@@ -17,6 +17,28 @@ struct ShowOrder: Tool {
     }
 }
 
+struct PrivateNote: Grain, Codable {
+    static let type: GrainType = "private-note"
+    var owner: String?
+    var text = ""
+
+    struct Write: GrainCommand {
+        typealias Reply = String
+        var text: String
+    }
+
+    static let handlers = Handlers<Self> {
+        Command(Write.self) { note, write, turn in
+            guard let user = turn.caller.user, note.owner == nil || note.owner == user else {
+                throw OrchestraError(.forbidden, "This note belongs to another user.")
+            }
+            note.owner = user
+            note.text = write.text
+            return note.text
+        }
+    }
+}
+
 func countAcrossTenants(_ context: ToolContext) async throws {
     let allOrders = try context.cluster.acrossTenants.grain(Counter.self, key: "all-orders")
     let total = try await allOrders.query(Counter.Read()).value

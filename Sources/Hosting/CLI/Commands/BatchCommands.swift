@@ -25,7 +25,9 @@ struct FilterOptions: ParsableArguments {
         })
     var status: [[WorkflowSnapshot.Status]] = []
 
-    @Option(help: ArgumentHelp("Only workflows that this user started.", valueName: "user"))
+    @Option(
+        help: ArgumentHelp(
+            "Only workflows that this user started. For the user of a tenant, also pass --tenant.", valueName: "user"))
     var owner: String?
 
     @Option(help: ArgumentHelp("Only workflows accepted since this RFC 3339 time.", valueName: "time"), transform: time)

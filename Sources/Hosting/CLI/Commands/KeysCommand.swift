@@ -15,9 +15,9 @@ struct KeysCommand: AsyncParsableCommand {
             The cluster stores the keys, and changes apply to all gateways immediately. These commands connect directly
             to a silo, so you need only the cluster secret to create the first key.
 
-              \(commandName) keys create ada --scopes workflows:run,workflows:read
+              \(commandName) keys create ada --scopes workflows:run
               \(commandName) keys create desk --scopes workflows:read,workflows:decide --groups editors --expires 90d
-              \(commandName) keys create shop --tenant acme --scopes workflows:run,workflows:read
+              \(commandName) keys create shop --tenant acme --scopes workflows:run
               \(commandName) keys revoke ada
             """, subcommands: [CreateKey.self, ListKeys.self, RevokeKey.self])
 
@@ -30,7 +30,7 @@ struct CreateKey: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "create", abstract: "Create an API key and print it. It is shown only once.",
         discussion: """
-              \(commandName) keys create ada --scopes workflows:run,workflows:read
+              \(commandName) keys create ada --scopes workflows:run
             """)
 
     @Argument(help: ArgumentHelp("The key's owner, as shown in the audit log and in approvals.", valueName: "name"))
