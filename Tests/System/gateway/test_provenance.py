@@ -587,6 +587,8 @@ class TestProvenance(ChannelCase):
         assert (
             self.ada.try_start("tool", f'{{"agent": "clerk", "tool": "count", "arguments": "{arguments}"}}')[0] == 413
         )
+        small_texts = [f"[{values[:59_999]}]"] * 40
+        assert self.ada.try_start("conversation", {"agent": "scribe", "x": small_texts})[0] == 413
         table = {"details": f'"a","b"\n{values}'}
         assert self.ada.try_start("ask-approval", table, startAt="2999-01-01T00:00:00Z")[0] == 202
 

@@ -15,7 +15,7 @@ struct RequestBodies: Sendable {
 
     /// The maximum number of values in a large JSON body. A parsed value takes many times the memory of its text.
     private static let maximumValues = 1_000_000
-    /// The size in bytes up to which a string is cheap to parse as JSON.
+    /// The size in bytes up to which a JSON text in a string is only measured, and not searched for further texts.
     private static let smallStringSize = 64 << 10
 
     /// The size in bytes above which a body is decoded on another thread, so that it does not delay other connections.
@@ -225,7 +225,7 @@ struct RequestBodies: Sendable {
             nextStep: "Upload the data to /v1/blobs, and send the blob's id instead.")
     }
 
-    /// Counts the values of the JSON texts in large strings. Inputs, signals and tool arguments can arrive in that
+    /// Counts the values of the JSON texts in strings. Inputs, signals and tool arguments can arrive in that
     /// form, and a node parses them later.
     ///
     /// - Parameter levels: The number of times that one string can be inside another.
@@ -237,12 +237,11 @@ struct RequestBodies: Sendable {
         case .object(let members):
             for (_, member) in members { try countValues(inStringsOf: member, remaining: &remaining, levels: levels) }
         case .string(let text):
-            guard levels > 0, text.utf8.count > smallStringSize, beginsLikeJSON(text) else { return }
-            let bytes = Array(text.utf8)
-            remaining -= bytes.withUnsafeBytes(JSONMeasurement.init(of:)).valueCount
+            guard levels > 0, beginsLikeJSON(text) else { return }
+            remaining -= JSONMeasurement(text: text).valueCount
             guard remaining >= 0 else { throw tooManyValues }
             // A text that is not JSON has no strings inside it.
-            guard let embedded = try? JSONValue(parsing: bytes) else { return }
+            guard text.utf8.count > smallStringSize, let embedded = try? JSONValue(parsing: text) else { return }
             try countValues(inStringsOf: embedded, remaining: &remaining, levels: levels - 1)
         }
     }

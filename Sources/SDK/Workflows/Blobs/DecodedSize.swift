@@ -3,11 +3,7 @@ import OrchestraGrains
 
 extension Payload {
     /// The approximate size of the value in memory when it has been decoded, in bytes.
-    var decodedSize: Int {
-        guard isJSON else { return text.utf8.count }
-        var text = text
-        return text.withUTF8 { JSONMeasurement.decodedSize(of: UnsafeRawBufferPointer($0)) }
-    }
+    var decodedSize: Int { isJSON ? JSONMeasurement.decodedSize(ofText: text) : text.utf8.count }
 }
 
 extension BlobMemoryBudget.Account {

@@ -25,16 +25,27 @@ package struct JSONMeasurement: Sendable {
             index += 1
         }
     }
+
+    /// Measures a text, which need not be valid JSON.
+    package init(text: String) {
+        var text = text
+        self = text.withUTF8 { JSONMeasurement(of: UnsafeRawBufferPointer($0)) }
+    }
 }
 
 extension JSONMeasurement {
     /// The approximate memory that each element or member of a decoded value needs, in bytes.
-    private static let elementSize = 64
+    package static let elementSize = 64
 
     /// Returns the approximate size in memory of a JSON text's decoded value, in bytes.
     ///
     /// Many small objects need more than ten times as much memory as their text.
     package static func decodedSize(of text: UnsafeRawBufferPointer) -> Int {
         text.count + JSONMeasurement(of: text).valueCount * elementSize
+    }
+
+    /// Returns the approximate size in memory of a JSON text's decoded value, in bytes.
+    package static func decodedSize(ofText text: String) -> Int {
+        text.utf8.count + JSONMeasurement(text: text).valueCount * elementSize
     }
 }
