@@ -27,10 +27,14 @@ struct Contribution: Sendable {
 
 /// The transcript, the token usage and the termination conditions that the members of a team share during one task.
 struct Discussion: Sendable {
+    /// The maximum size of the text of a task, and of the history before it, in bytes. No model reads more, and the
+    /// silo makes a copy for each member's request.
+    private static let maximumTextSize = 8 << 20
+
     let team: TeamDefinition
     let context: WorkflowContext
     /// The task, and the messages that have followed it.
-    private(set) var messages: [ChatMessage]
+    private(set) var messages: [ChatMessage] = []
     /// The members' messages, without those that only report a missing reply.
     private(set) var replies: [ChatMessage] = []
 
@@ -40,18 +44,45 @@ struct Discussion: Sendable {
     /// The unused tokens, and the unused money in millionths. `nil` means that there is no limit.
     private var remaining: (tokens: Int?, micros: Int64?)
     private var signalChecks = 0
+    /// The size of the text of ``messages`` and of the coordinator's answers, in bytes.
+    private var textSize = 0
 
-    init(team: TeamDefinition, request: AgentRequest, prefix: String, context: WorkflowContext) {
+    init(team: TeamDefinition, request: AgentRequest, prefix: String, context: WorkflowContext) throws(OrchestraError) {
         self.team = team
         self.context = context
         self.prefix = prefix
-        history = request.history
+        history = Discussion.latestMessages(of: request.history)
         startedAt = context.now
-        messages = [.user(request.input, attachments: request.attachments)]
         remaining = (
             [team.maxTokens, request.limits?.maxTokens].compactMap(\.self).min().map { max($0, 0) },
             [team.maxCost, request.limits?.maxCost].compactMap { $0?.micros }.min().map { max($0, 0) }
         )
+        try append(.user(request.input, attachments: request.attachments))
+    }
+
+    /// Returns as many of the latest messages as fit into ``maximumTextSize``.
+    private static func latestMessages(of history: [ChatMessage]) -> [ChatMessage] {
+        var size = 0
+        let tooOld = history.lastIndex { message in
+            size += message.content.utf8.count
+            return size > maximumTextSize
+        }
+        return tooOld.map { Array(history[($0 + 1)...]) } ?? history
+    }
+
+    private mutating func append(_ message: ChatMessage) throws(OrchestraError) {
+        try count(message.content)
+        messages.append(message)
+    }
+
+    private mutating func count(_ text: String) throws(OrchestraError) {
+        textSize += text.utf8.count
+        guard textSize <= Discussion.maximumTextSize else {
+            throw OrchestraError(
+                .tooLarge,
+                "The messages of the team \"\(team.name)\" have more than \(Discussion.maximumTextSize) bytes of text.",
+                nextStep: "Send long texts as attachments.")
+        }
     }
 
     /// The number of messages that members have written.
@@ -120,6 +151,8 @@ struct Discussion: Sendable {
         let contribution = Contribution(speaker: team.coordinator, text: answer.text, answer: answer)
         charge(contribution)
         try contribution.check()
+        // A manager's own conversation keeps the answer.
+        try count(answer.text)
         return answer
     }
 
@@ -159,7 +192,7 @@ struct Discussion: Sendable {
     mutating func add(_ contribution: Contribution) async throws {
         let name = step("message #\(memberMessageCount + 1)")
         let message = ChatMessage(.assistant, contribution.message, name: contribution.speaker)
-        messages.append(message)
+        try append(message)
         if !contribution.isTimedOut { replies.append(message) }
         guard let answer = contribution.answer else {
             return try await context.addMessage(contribution.text, from: contribution.speaker, step: name)
@@ -183,8 +216,8 @@ struct Discussion: Sendable {
 
     /// Adds a person's text to the transcript under a name. The members receive it as a user message.
     mutating func addInstruction(_ text: String, from speaker: String, step name: String) async throws {
+        try append(.user(text))
         try await context.addMessage(text, from: speaker, step: step(name))
-        messages.append(.user(text))
     }
 
     /// Whether the time of a timeout condition has passed.

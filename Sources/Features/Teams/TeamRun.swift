@@ -15,7 +15,7 @@ struct TeamRun: Workflow {
 
     /// Runs the team with a prefix in the names of all steps.
     func run(_ context: WorkflowContext, prefix: String) async throws -> String {
-        var discussion = Discussion(team: team, request: request, prefix: prefix, context: context)
+        var discussion = try Discussion(team: team, request: request, prefix: prefix, context: context)
         switch team.flow {
         case .sequential: return try await runInOrder(&discussion)
         case .concurrent(let summarizer): return try await runConcurrently(&discussion, summarizer)

@@ -146,6 +146,31 @@ extension TestCluster {
         #expect(try await cluster.speakers(of: run.id) == ["b"])
     }
 
+    @Test(arguments: [false, true])
+    func aTeamRefusesMoreTextThanAModelReads(isSteering: Bool) async throws {
+        let long = String(repeating: "a", count: 9 << 20)
+        let team = Team("line", .sequential([Team.Person("dana"), a]))
+        let cluster = try await TestCluster(Application(agents: [team.agent]), model: echo)
+        let run = try await cluster.run(team, isSteering ? "task" : long)
+        if isSteering {
+            try await run.signal("steer", long)
+            try await cluster.advance(by: .days(2))
+        }
+        let error = await #expect(throws: OrchestraError.self) { _ = try await run.result() }
+        #expect(error?.message.contains("\(8 << 20) bytes") == true)
+    }
+
+    @Test func aTeamReceivesOnlyTheEndOfALongHistory() async throws {
+        let team = Team("line", .sequential([a]))
+        let model = ScriptedModel { $0.messages.map(\.content).joined().contains("earliest") ? "all" : "the end" }
+        let cluster = try await TestCluster(Application(agents: [team.agent]), model: model)
+        let history: [ChatMessage] = [
+            .user("earliest"), .user(String(repeating: "a", count: 9 << 20)), .user("latest"),
+        ]
+        let run = try await cluster.client.start(Conversation(with: team.name, input: "task", history: history))
+        #expect(try await run.result() == "the end")
+    }
+
     @Test func personSpeaksThroughAnApprovalRequest() async throws {
         let team = Team("panel", .groupChat([a, Team.Person("dana", group: "experts")]), until: [.maxMessages(5)])
         let cluster = try await TestCluster(Application(agents: [team.agent]), model: echo)
