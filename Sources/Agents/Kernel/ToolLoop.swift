@@ -22,12 +22,15 @@ package struct ToolLoop {
 
     /// The number of consecutive identical calls that closes the loop.
     static let maximumRepetitions = 3
+    /// The size in bytes up to which arguments are compared as JSON. Larger ones are compared as text, because a loop
+    /// runs in a silo, and parsed arguments can take many times the memory of their text.
+    private static let maximumParsedSize = 16 << 10
 
     private let choice: FunctionChoice
     private(set) var round = 0
     private var calls = 0
     private var tokens = 0
-    private var lastCall: (name: String, arguments: JSONValue)?
+    private var lastCall: ToolCall?
     private var repetitions = 0
     private var closedBecause: String?
 
@@ -74,10 +77,8 @@ package struct ToolLoop {
     }
 
     private mutating func action(for call: ToolCall) -> Action {
-        let arguments = (try? JSONValue(parsing: call.arguments)) ?? .string(call.arguments)
-        let isRepeated = lastCall.map { $0.name == call.name && $0.arguments == arguments } ?? false
-        repetitions = isRepeated ? repetitions + 1 : 1
-        lastCall = (call.name, arguments)
+        repetitions = repeatsLastCall(call) ? repetitions + 1 : 1
+        lastCall = call
         if repetitions >= ToolLoop.maximumRepetitions {
             return reject(call, "the same call was requested \(repetitions) times in a row")
         }
@@ -86,6 +87,16 @@ package struct ToolLoop {
         }
         calls += 1
         return .call(call)
+    }
+
+    private func repeatsLastCall(_ call: ToolCall) -> Bool {
+        guard let lastCall, lastCall.name == call.name else { return false }
+        if lastCall.arguments == call.arguments { return true }
+        guard max(lastCall.arguments.utf8.count, call.arguments.utf8.count) <= ToolLoop.maximumParsedSize,
+            // Arguments that are not JSON are equal only as text.
+            let earlier = try? JSONValue(parsing: lastCall.arguments)
+        else { return false }
+        return earlier == (try? JSONValue(parsing: call.arguments))
     }
 
     private mutating func reject(_ call: ToolCall, _ reason: String) -> Action {
