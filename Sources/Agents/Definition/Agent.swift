@@ -136,9 +136,7 @@ public struct AgentContext: Sendable {
         kernel.usageLimiter.tenant = Tenant(owning: workflowID)
         kernel.caller = self.caller
         kernel.services.cluster = self.cluster
-        if Tenant(owning: workflowID) != .none, let account = self.cluster.blobAccount {
-            kernel.growMemory = { total in try await account.reserve(total - account.size) }
-        }
+        if Tenant(owning: workflowID) != .none { kernel.taskMemory = self.cluster.blobAccount }
         kernel.loadBlob = { [blobs = self.cluster.blobs] id, limit in
             do throws(OrchestraError) {
                 return try await blobs.info(of: id).size <= limit ? blobs.read(id) : nil

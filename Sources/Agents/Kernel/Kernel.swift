@@ -42,9 +42,8 @@ public struct Kernel: Sendable {
     package var allowedModels: Set<String>?
     /// Reads attachments from the blob store of the task's tenant.
     package var loadBlob: BlobLoader?
-    /// Makes the task's share of the worker's memory at least as large as a number of bytes, and waits if necessary.
-    /// It is `nil` for work without a tenant, which is trusted.
-    package var growMemory: (@Sendable (_ total: Int) async throws -> Void)?
+    /// The task's share of the worker's memory. It is `nil` for work without a tenant, which is trusted.
+    package var taskMemory: (any TaskMemory)?
     /// The identity on whose behalf the task runs.
     package var caller = Caller.anonymous
     /// The services that higher modules provide, such as the task's client and the worker's vector store.

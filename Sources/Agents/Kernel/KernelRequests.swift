@@ -17,11 +17,16 @@ extension Kernel {
     private static let maximumTextFileSize = 256 << 10
     /// The part of a prompt that does not count against the worker's memory, in bytes.
     private static let promptAllowance = 32 << 10
-    /// The number of forms in which a running request holds its prompt: as stored, as messages, encoded, and in libcurl.
-    private static let promptCopies = 4
+    /// The number of forms in which a request holds its prompt or its response: as stored, as messages, encoded, and in
+    /// libcurl.
+    private static let copies = 4
+    /// The maximum number of JSON values in the tool calls of a tenant's prompt. No model's context window has more.
+    private static let maximumPromptValues = 1_000_000
     /// The largest reservation for one request, in bytes. A longer prompt still reaches the model, whose refusal makes a
     /// conversation compact its history.
     private static let maximumPromptMemory = 256 << 20
+    /// The time for which a response waits for memory. It is long, because the provider charges for a dropped response.
+    private static let responseMemoryWait = Duration.seconds(60)
 
     /// Returns the client that a model reference selects, and the model's id at that client.
     package func model(_ reference: String?) throws(ModelError) -> (client: any ChatCompletion, id: String) {
@@ -77,19 +82,28 @@ extension Kernel {
     }
 
     /// Counts a large prompt against the worker's memory, because it stays there for as long as the model takes.
-    private func countMemory(of request: ChatRequest) async throws(ModelError) {
-        guard let growMemory else { return }
-        var size = 0
+    ///
+    /// - Returns: The counter that adds the response, or `nil` if the work does not count.
+    private func countMemory(of request: ChatRequest) async throws(ModelError) -> ResponseMemory? {
+        guard let taskMemory else { return nil }
+        let valueCount = request.messages.reduce(0) { $0 + $1.embeddedValueCount }
+        guard valueCount <= Kernel.maximumPromptValues else {
+            throw ModelError(
+                .contextLengthExceeded, "The prompt's tool calls have more than \(Kernel.maximumPromptValues) values.")
+        }
+        var size = valueCount * JSONMeasurement.elementSize
         for message in request.messages {
             // The size derives from the JSON, so it covers every field. A model's client reports what it cannot encode.
             size += (try? MessageCoding.encode(message))?.withUnsafeBytes(JSONMeasurement.decodedSize(of:)) ?? 0
         }
-        let countedSize = size - Kernel.promptAllowance
-        guard countedSize > 0 else { return }
+        let promptSize = min(max(size - Kernel.promptAllowance, 0) * Kernel.copies, Kernel.maximumPromptMemory)
         do {
-            try await growMemory(min(countedSize * Kernel.promptCopies, Kernel.maximumPromptMemory))
+            try await taskMemory.grow(to: promptSize)
         } catch {
             throw ModelError(.overloaded, "The request was not sent: \(error)", cause: error, isRetriable: true)
+        }
+        return ResponseMemory { excess in
+            try await taskMemory.waitToGrow(to: promptSize + excess * Kernel.copies, timeout: Kernel.responseMemoryWait)
         }
     }
 
@@ -104,7 +118,7 @@ extension Kernel {
         let (client, model) = try model(request.settings.model)
         let pricedName = prices.name(forPriceOf: request.settings.model, or: model)
         if request.settings.model != nil { request.settings.model = model }
-        try await countMemory(of: request)
+        let responseMemory = try await countMemory(of: request)
         let settle = try await limiter?.admit(&request, model: pricedName, prices: prices)
         let started = ContinuousClock.now
         let operation = AgentTelemetry.ModelOperation(provider: client.providerName, requestModel: model)
@@ -112,15 +126,13 @@ extension Kernel {
         let response: ChatResponse
         do throws(ModelError) {
             response = try await traced(operation.spanName, ofKind: .client) { span throws(ModelError) in
-                var response =
-                    if let receive {
-                        try await client.stream(request) { chunk in
-                            receivedBytes.add(chunk.byteCount, ordering: .relaxed)
-                            try await receive(chunk)
-                        }
-                    } else {
-                        try await client.complete(request)
+                var response = try await ResponseMemory.use(responseMemory) { () async throws(ModelError) in
+                    guard let receive else { return try await client.complete(request) }
+                    return try await client.stream(request) { chunk in
+                        receivedBytes.add(chunk.byteCount, ordering: .relaxed)
+                        try await receive(chunk)
                     }
+                }
                 if !(client is ExtractiveSummaryModel) {
                     response.usage = prices.priced(response.completeUsage(for: request), of: pricedName)
                 }

@@ -35,7 +35,7 @@ public struct ModelError: Error, Sendable, CustomStringConvertible {
         public static let contentFiltered = Code(rawValue: "contentFiltered")
         /// The server failed or is overloaded.
         public static let serverError = Code(rawValue: "serverError")
-        /// The worker has no memory left for the tenant's large prompts, so the request was not sent.
+        /// The worker has no memory left for the tenant's large prompts and responses.
         public static let overloaded = Code(rawValue: "overloaded")
         /// The response does not follow the provider's protocol or the agent's output schema.
         public static let badResponse = Code(rawValue: "badResponse")
@@ -101,8 +101,9 @@ public struct ModelError: Error, Sendable, CustomStringConvertible {
     package var isFree: Bool {
         switch code {
         case .rateLimited, .unauthorized, .contextLengthExceeded, .serverError, .badConfiguration, .invalidRequest,
-            .quotaExhausted, .overloaded:
+            .quotaExhausted:
             true
+        case .overloaded: !(cause is ResponseMemory.Dropped)
         case .connectionFailed: (cause as? HTTPError)?.kind == .connect
         default: false
         }

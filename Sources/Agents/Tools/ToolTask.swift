@@ -8,6 +8,9 @@ import OrchestraWorkflows
 
 /// One attempt to run a tool call on a worker. Swift tools, built-in tools and MCP tools all run through this task.
 struct ToolTask: ConversationTask {
+    /// The size up to which the values of the arguments do not count against the worker's memory, in bytes.
+    private static let uncountedArgumentSize = 64 << 10
+
     enum Reply: Codable, Sendable, Hashable {
         /// The call has ended. The conversation must publish the notifications.
         case ended(result: ToolResult, notifications: [NotificationEvent] = [])
@@ -78,6 +81,12 @@ struct ToolTask: ConversationTask {
 
     /// Checks the call against its policy, and runs it.
     func run(among tools: [AgentTool], context: AgentContext) async throws -> Reply {
+        do {
+            try await countMemory(context)
+        } catch let error as OrchestraError where !isRetry(context) {
+            // A failed task would make the outcome uncertain, although the tool has not started.
+            return .ended(result: .refused(error))
+        }
         let call: ExecutableCall
         do throws(OrchestraError) {
             call = try tools.named(name).decodeCall(arguments)
@@ -105,6 +114,13 @@ struct ToolTask: ConversationTask {
         } catch  where error.isRefusal {
             return .ended(result: .refused(error))
         }
+    }
+
+    /// Counts the values of the arguments, which stay in the worker's memory for as long as the tool runs.
+    private func countMemory(_ context: AgentContext) async throws {
+        guard resolution?.result == nil else { return }
+        let size = JSONMeasurement(text: arguments).valueCount * JSONMeasurement.elementSize
+        try await context.kernel.taskMemory?.grow(to: size - ToolTask.uncountedArgumentSize)
     }
 
     private func isRetry(_ context: AgentContext) -> Bool { mayHaveRun || context.attempt > 1 }

@@ -72,7 +72,12 @@ public final class HTTPClient: Sendable {
     /// - Throws: ``HTTPError`` if the request fails before the headers arrive. Iterating over the body throws later
     ///   errors.
     public func stream(_ request: HTTPRequest) async throws(HTTPError) -> HTTPStream {
-        let buffer = StreamBuffer(capacity: configuration.streamBufferSize)
+        try await stream(request, bufferSize: configuration.streamBufferSize)
+    }
+
+    /// Sends a request like ``stream(_:)``, but buffers at most `bufferSize` bytes of its body.
+    package func stream(_ request: HTTPRequest, bufferSize: Int) async throws(HTTPError) -> HTTPStream {
+        let buffer = StreamBuffer(capacity: min(bufferSize, configuration.streamBufferSize))
         let transfer = Transfer(request, receiver: buffer)
         let head = try await submit(transfer, andAwait: buffer.head)
         return HTTPStream(head: head, body: HTTPBody(StreamOwner(loop: loop, transfer: transfer, buffer: buffer)))

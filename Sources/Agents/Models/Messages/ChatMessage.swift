@@ -161,6 +161,16 @@ public struct ToolCall: Codable, Sendable, Hashable {
     }
 }
 
+extension ChatMessage {
+    /// The number of JSON values in the texts that are parsed later, which are tool arguments and provider data.
+    ///
+    /// Parsed values can take 30 times the memory of their text, so limits that count only bytes are not enough.
+    package var embeddedValueCount: Int {
+        let texts = toolCalls.flatMap { [$0.arguments, $0.providerData?.json] } + [providerData?.json]
+        return texts.reduce(0) { $0 + JSONMeasurement(text: $1 ?? "").valueCount }
+    }
+}
+
 /// The way in which a tool call has ended.
 public enum ToolOutcome: String, Codable, Sendable, Hashable, CaseIterable {
     /// The tool has returned a result, or a person has confirmed that the call took effect.

@@ -201,7 +201,8 @@ public final class ModelClient: ChatCompletion, EmbeddingModel {
                 failure = (error as? HTTPError).map(ModelError.init) ?? .wrapping(error, in: "Reading the response")
             }
             if failure.code == .rateLimited { RateLimitObserver.current?.notify() }
-            guard !reader.hasDelivered else { throw failure }
+            // A worker that has no memory needs the task to end, and a retry would keep the task's memory.
+            guard !reader.hasDelivered, failure.code != .overloaded else { throw failure }
             try await attempts.wait(after: failure)
         }
     }

@@ -10,6 +10,8 @@ final class ResponseReader: Sendable {
     private static let maximumSize = 16 << 20
     /// The maximum size of a stream, in bytes. Each token arrives in an envelope of several hundred bytes.
     private static let maximumStreamSize = 128 << 20
+    /// The number of bytes that can arrive while the reader waits for memory. No budget counts them.
+    private static let bufferSize = 16 << 10
 
     private struct Progress {
         /// The instant at which the current wait times out, or `nil` if no timeout is running.
@@ -42,7 +44,7 @@ final class ResponseReader: Sendable {
         if receive != nil { progress.withLock { $0.deadline = .now + profile.firstTokenTimeout } }
         return try await withThrowingTaskGroup(of: DecodedResponse.self) { group in
             defer { group.cancelAll() }
-            group.addTask { try await self.decode(http.stream(request)) }
+            group.addTask { try await self.decode(http.stream(request, bufferSize: ResponseReader.bufferSize)) }
             group.addTask { throw try await self.timeout() }
             guard let response = try await group.next() else { throw CancellationError() }
             return response
@@ -86,7 +88,7 @@ final class ResponseReader: Sendable {
 
     private func decode(_ response: HTTPStream) async throws -> DecodedResponse {
         guard response.head.status == 200 else {
-            throw ServerError(response.head, body: try await bytes(of: response.body, upTo: 64 << 10))
+            throw ServerError(response.head, body: try await bytes(of: response.body, upTo: ResponseMemory.allowance))
         }
         var format = profile.api.format.init(provider: provider)
         let type = response.head.header("content-type")?.lowercased() ?? ""
@@ -94,6 +96,7 @@ final class ResponseReader: Sendable {
         guard type.hasPrefix("text/event-stream") || receive != nil && !type.hasPrefix("application/json") else {
             let body = try await bytes(of: response.body, upTo: ResponseReader.maximumSize)
             guard body.count <= ResponseReader.maximumSize else { throw ResponseReader.tooLarge }
+            try await waitForMemory(size: body.withUnsafeBytes(JSONMeasurement.decodedSize(of:)))
             try format.receive(document: ResponseReader.parse(body, name: "The response"))
             return format.finish()
         }
@@ -112,7 +115,9 @@ final class ResponseReader: Sendable {
                 try await deliver(format.receive(event: event), isToken: ResponseReader.hasOutput(event))
                 isDone = format.isDone
             }
+            guard format.size <= ResponseReader.maximumSize else { throw ResponseReader.tooLarge }
             isDone = isDone || chunk == nil
+            if !isDone { try await waitForMemory(size: format.size + events.bufferedSize) }
         }
         let decoded = format.finish()
         let length = decoded.toolCalls.reduce(decoded.text.utf8.count) {
@@ -120,6 +125,23 @@ final class ResponseReader: Sendable {
         }
         guard length + decoded.reasoning.utf8.count <= ResponseReader.maximumSize else { throw ResponseReader.tooLarge }
         return decoded
+    }
+
+    /// Counts the response against the worker's memory. The transfer pauses while there is no room.
+    ///
+    /// - Parameter size: The size of the response so far, in bytes.
+    private func waitForMemory(size: Int) async throws {
+        guard size > ResponseMemory.allowance, let memory = ResponseMemory.current else { return }
+        // The time of this wait is not the model's.
+        let deadline = progress.withLock { $0.deadline.take() }
+        let start = ContinuousClock.now
+        guard try await memory.waitForRoom(size - ResponseMemory.allowance) else {
+            throw ModelError(
+                .overloaded, "The worker had no memory left for the rest of the response.",
+                nextStep: "If this happens often, raise blobs.memory.bytes.", cause: ResponseMemory.Dropped(),
+                isRetriable: true)
+        }
+        progress.withLock { $0.deadline = deadline?.advanced(by: start.duration(to: .now)) }
     }
 
     /// Returns whether an event shows progress. Keep-alive events and the opening of a response do not.
@@ -154,6 +176,7 @@ final class ResponseReader: Sendable {
             // Some servers send white space to keep the connection open.
             if chunk.contains(where: { $0 > 0x20 }) { noteToken() }
             if bytes.count > limit { break }
+            try await waitForMemory(size: bytes.count)
         }
         return bytes
     }

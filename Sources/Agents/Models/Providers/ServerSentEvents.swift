@@ -14,6 +14,9 @@ package struct ServerSentEvents {
     /// Creates a parser. The default maximum event size is 4 MiB.
     package init(maximumEventSize: Int = 4 << 20) { self.maximumEventSize = maximumEventSize }
 
+    /// The size of the event that has not ended yet, in bytes.
+    var bufferedSize: Int { line.count + data.count }
+
     /// Parses the next bytes of the stream.
     ///
     /// - Returns: The data of each event that these bytes complete.
@@ -31,7 +34,7 @@ package struct ServerSentEvents {
             } else {
                 endedWithCarriageReturn = false
                 line.append(byte)
-                guard line.count + data.count <= maximumEventSize else {
+                guard bufferedSize <= maximumEventSize else {
                     throw ModelError(
                         .badResponse, "The server sent an event of more than \(maximumEventSize) bytes.")
                 }

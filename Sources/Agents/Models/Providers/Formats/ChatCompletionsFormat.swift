@@ -19,7 +19,10 @@ struct ChatCompletionsFormat: WireFormat {
     private var providerData: JSONValue = [:]
     /// OpenRouter's blocks of signed or encrypted reasoning.
     private var reasoningDetails: [JSONValue] = []
+    /// The size of the tool calls and of the reasoning details, in bytes.
+    private var otherSize = 0
     var isDone: Bool { false }
+    var size: Int { response.text.utf8.count + response.reasoning.utf8.count + otherSize }
 
     init(provider: String) { self.provider = provider }
 
@@ -178,6 +181,7 @@ struct ChatCompletionsFormat: WireFormat {
     }
 
     private mutating func merge(detail: JSONValue, isComplete: Bool) {
+        for name in ["text", "summary", "data"] { otherSize += detail[name]?.stringValue?.utf8.count ?? 0 }
         guard !isComplete, var last = reasoningDetails.last, last["type"] == detail["type"],
             last["index"] == detail["index"], detail["data"] == nil, case .object(let members) = detail
         else { return reasoningDetails.append(detail) }
@@ -206,6 +210,7 @@ struct ChatCompletionsFormat: WireFormat {
         if calls[position].call.id.isEmpty { calls[position].call.id = id }
         if calls[position].call.name.isEmpty { calls[position].call.name = name }
         calls[position].call.arguments += arguments
+        otherSize += id.utf8.count + name.utf8.count + arguments.utf8.count
         if let extra = delta["extra_content"], extra != .null {
             calls[position].call.providerData = ProviderData(provider: provider, json: extra.jsonText)
         }

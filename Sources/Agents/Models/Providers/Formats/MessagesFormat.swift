@@ -18,6 +18,7 @@ struct MessagesFormat: WireFormat {
     private let provider: String
     private var response = DecodedResponse()
     private var blocks: [Int: Block] = [:]
+    private(set) var size = 0
     private var usage: JSONValue = [:]
     private(set) var isDone = false
 
@@ -140,14 +141,18 @@ struct MessagesFormat: WireFormat {
             response.model = event["message"]?["model"]?.stringValue
             merge(usage: event["message"]?["usage"])
         case "content_block_start":
-            blocks[index] = Block(json: event["content_block"] ?? [:])
-            return MessagesFormat.chunks(in: event["content_block"])
+            let json = event["content_block"] ?? [:]
+            blocks[index] = Block(json: json)
+            size += JSONMeasurement.decodedSize(ofText: json.jsonText)
+            return MessagesFormat.chunks(in: json)
         case "content_block_delta":
             guard blocks[index] != nil else {
                 throw DecodedResponse.bad("The stream continues a block that never started.")
             }
             for name in ["text", "thinking", "signature", "partial_json"] {
-                if let piece = event["delta"]?[name]?.stringValue { blocks[index]?.deltas[name, default: ""] += piece }
+                guard let piece = event["delta"]?[name]?.stringValue else { continue }
+                blocks[index]?.deltas[name, default: ""] += piece
+                size += piece.utf8.count
             }
             return MessagesFormat.chunks(in: event["delta"])
         case "message_delta":

@@ -11,6 +11,7 @@ struct ResponsesFormat: WireFormat {
     private var response = DecodedResponse()
     private var items: [JSONValue] = []
     private(set) var isDone = false
+    private(set) var size = 0
 
     init(provider: String) { self.provider = provider }
 
@@ -114,7 +115,10 @@ struct ResponsesFormat: WireFormat {
         switch event["type"]?.stringValue {
         case "response.output_text.delta", "response.refusal.delta": return [.text(delta)]
         case "response.reasoning_summary_text.delta", "response.reasoning_text.delta": return [.reasoning(delta)]
-        case "response.output_item.done": items.append(event["item"] ?? [:])
+        case "response.output_item.done":
+            let item = event["item"] ?? [:]
+            items.append(item)
+            size += JSONMeasurement.decodedSize(ofText: item.jsonText)
         case "response.completed", "response.incomplete", "response.failed":
             try receive(document: event["response"] ?? [:])
         default: break

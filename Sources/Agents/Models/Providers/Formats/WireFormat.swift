@@ -16,6 +16,9 @@ protocol WireFormat: Sendable {
     /// Whether the stream's final event has arrived.
     var isDone: Bool { get }
 
+    /// The approximate size of what the decoder has kept of a stream so far, in bytes.
+    var size: Int { get }
+
     /// Decodes a response that was not streamed.
     mutating func receive(document: JSONValue) throws(ModelError)
 
@@ -111,6 +114,8 @@ struct DecodedResponse {
     /// The maximum number of tool calls in a response. Even a rejected call takes a task and a transcript entry.
     static let maximumToolCalls = 1_000
     static let tooManyToolCalls = bad("The response has more than \(maximumToolCalls) tool calls.")
+    /// The maximum number of JSON values in the arguments of a response's tool calls.
+    private static let maximumArgumentValues = 50_000
 
     /// The known finish reasons of all providers, in lowercase. Any other reason is an error.
     private static let finishReasons: [ChatResponse.FinishReason: Set<String>] = [
@@ -134,6 +139,11 @@ struct DecodedResponse {
                 isRetriable: true)
         }
         guard toolCalls.count <= DecodedResponse.maximumToolCalls else { throw DecodedResponse.tooManyToolCalls }
+        let valueCount = toolCalls.reduce(0) { $0 + JSONMeasurement(text: $1.arguments).valueCount }
+        guard valueCount <= DecodedResponse.maximumArgumentValues else {
+            throw DecodedResponse.bad(
+                "The tool calls have more than \(DecodedResponse.maximumArgumentValues) JSON values.")
+        }
         guard reason != "model_context_window_exceeded" else {
             throw ModelError(.contextLengthExceeded, "The context window filled up during the response.")
         }

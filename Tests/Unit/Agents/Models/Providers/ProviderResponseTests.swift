@@ -141,6 +141,14 @@ import Testing
                     Array(repeating: ["type": "tool_use", "name": "look", "input": [:]], count: 1_001), isStreamed: $0)
             }
         ),
+        (
+            "too many values", .vLLM,
+            {
+                let arguments = "[" + String(repeating: "0,", count: 50_000) + "0]"
+                let large: JSONValue = ["function": ["name": "look", "arguments": .string(arguments)]]
+                return .completion(["tool_calls": [large]], isStreamed: $0)
+            }
+        ),
         ("numeric content", .vLLM, { .completion(["content": 7], isStreamed: $0) }),
         ("no blocks", .anthropic, { .blocks([], isStreamed: $0) }),
         ("failed", .openAI, { .items([["type": "function_call", "name": "look"]], status: "failed", isStreamed: $0) }),
