@@ -73,7 +73,8 @@ package struct DryRun: ConversationTask {
             }
         var recorded = try await load(context)
         let tools = try await runner.allTools(context)
-        let history = recorded.history.take() ?? []
+        // Provider data would let the case's author add fields to the request.
+        let history = (recorded.history.take() ?? []).map(\.withoutProviderData)
         var result = earlier ?? Result(original: recorded)
         // The current build may declare an amount that the recording lacks, so its effects take precedence.
         result.original.toolCalls = result.original.toolCalls?.map { $0.withEffect(among: tools) }
@@ -97,6 +98,9 @@ package struct DryRun: ConversationTask {
                     turn, of: id)
             else {
                 throw OrchestraError(.notFound, "The conversation \"\(id)\" has no answered turn \(turn).")
+            }
+            guard EvaluationCase.Call.areWithinLimit(found.toolCalls ?? []) else {
+                throw OrchestraError(.tooLarge, EvaluationCase.Call.limitDescription, nextStep: "Leave out this turn.")
             }
             return found
         }
@@ -173,6 +177,9 @@ package struct DryRun: ConversationTask {
                 result.messages.append(ToolResult.failed(reason).message(answering: call.id))
             case .call(let call):
                 let resolved = try await resolve(call)
+                guard EvaluationCase.Call.areWithinLimit(result.calls + [resolved]) else {
+                    throw Stopped(reason: EvaluationCase.Call.limitDescription)
+                }
                 result.calls.append(resolved)
                 result.messages.append((resolved.toolResult ?? .succeeded("")).message(answering: call.id))
             }

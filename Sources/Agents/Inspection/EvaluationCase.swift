@@ -113,7 +113,38 @@ public struct EvaluationCase: Codable, Sendable, Hashable {
     }
 }
 
+extension EvaluationCase.Call {
+    /// The maximum number of JSON values in the arguments of one case's calls, and in those of one new response to it.
+    /// Workers and silos keep them parsed, and each step decodes them again.
+    private static let maximumValues = 10_000
+
+    package static let limitDescription =
+        "The arguments of a case's tool calls can have at most \(maximumValues) JSON values."
+
+    /// Returns whether calls are small enough for an evaluation.
+    package static func areWithinLimit(_ calls: [EvaluationCase.Call]) -> Bool {
+        calls.reduce(0) { $0 + $1.arguments.valueCount } <= maximumValues
+    }
+}
+
+extension JSONValue {
+    /// The number of values in this value, including itself.
+    fileprivate var valueCount: Int {
+        switch self {
+        case .null, .bool, .number, .string: 1
+        case .array(let elements): elements.reduce(1) { $0 + $1.valueCount }
+        case .object(let members): members.reduce(1) { $0 + $1.value.valueCount }
+        }
+    }
+}
+
 extension RecordedTranscript {
+    /// The approximate memory that the values in ``toolCalls`` need beyond their text, in bytes.
+    package var parsedArgumentsSize: Int {
+        let valueCount = entries.reduce(0) { $0 + ($1.response?.body.message.embeddedValueCount ?? 0) }
+        return valueCount * JSONMeasurement.elementSize
+    }
+
     /// The turns in which a model has responded, each with its number and the agent that began it.
     package var answeredTurns: [(number: Int, agent: String)] {
         turns.enumerated().compactMap { index, range in

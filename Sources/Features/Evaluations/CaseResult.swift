@@ -97,9 +97,9 @@ public struct CaseResult: Codable, Sendable, Hashable {
             result[keyPath: side].answer = self[keyPath: side].answer.map { short($0, 4_000) }
             result[keyPath: side].toolCalls = self[keyPath: side].toolCalls.map { call in
                 let arguments = call.arguments.jsonText
+                let isSmall = arguments.utf8.count <= 1_000 && JSONMeasurement(text: arguments).valueCount <= 50
                 return EvaluationCase.Call(
-                    short(call.name, 300),
-                    arguments: arguments.utf8.count <= 1_000 ? call.arguments : .string(short(arguments, 1_000)),
+                    short(call.name, 300), arguments: isSmall ? call.arguments : .string(short(arguments, 1_000)),
                     result: call.result.map { short($0, 300) }, outcome: call.outcome ?? .succeeded)
             }
         }

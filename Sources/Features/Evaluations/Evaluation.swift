@@ -29,8 +29,6 @@ public struct Evaluation: Workflow, DerivedWorkflow, AdministrativeWorkflow {
     static let maximumScorers = 10
     /// The maximum number of tool calls, and of earlier messages, in one case.
     static let maximumCaseLength = 2_048
-    /// The maximum number of JSON values in the arguments of one case's tool calls. Each step decodes them again.
-    static let maximumArgumentValues = 10_000
     /// The maximum size of the instructions and of the rubric, in bytes of JSON. The task of every case has a copy.
     static let maximumPromptSize = 128 << 10
     /// The maximum number of characters in the name of a model.

@@ -86,8 +86,8 @@ extension Evaluation {
                 }, "A case can have at most \(Evaluation.maximumCaseLength) tool calls, and as many earlier messages."
             ),
             (
-                (cases ?? []).allSatisfy { $0.argumentValueCount <= Evaluation.maximumArgumentValues },
-                "The arguments of a case's tool calls can have at most \(Evaluation.maximumArgumentValues) JSON values."
+                (cases ?? []).allSatisfy { EvaluationCase.Call.areWithinLimit($0.toolCalls ?? []) },
+                EvaluationCase.Call.limitDescription
             ),
             (
                 [model, judgeModel].allSatisfy { $0?.unicodeScalars.count ?? 0 <= Evaluation.maximumModelLength },
@@ -165,20 +165,5 @@ extension EvaluationCase {
             }
         }
         return cases
-    }
-}
-
-extension EvaluationCase {
-    fileprivate var argumentValueCount: Int { (toolCalls ?? []).reduce(0) { $0 + $1.arguments.valueCount } }
-}
-
-extension JSONValue {
-    /// The number of values in this value, including itself.
-    fileprivate var valueCount: Int {
-        switch self {
-        case .null, .bool, .number, .string: 1
-        case .array(let elements): elements.reduce(1) { $0 + $1.valueCount }
-        case .object(let members): members.reduce(1) { $0 + $1.value.valueCount }
-        }
     }
 }

@@ -12,6 +12,8 @@ package import OrchestraWorkflows
 /// signals, including those of child workflows. Create one with `orchestra workflow export`.
 public struct RecordedRun: Codable, Sendable {
     private static let currentFormat = 1
+    /// The number of parsed copies of a tool call's arguments that exist while a fixture is built and encoded.
+    private static let argumentCopies = 4
 
     /// A response of a model. It is identified by the latest user message and the number of responses since then.
     package struct Response: Codable, Sendable {
@@ -84,6 +86,7 @@ extension RecordedRun {
         let id = history.snapshot.workflowID
         let blobs = cluster.blobs(of: id)
         let transcript = try await cluster.recordedTranscript(of: id)
+        try await cluster.blobAccount?.reserve(transcript.parsedArgumentsSize * RecordedRun.argumentCopies)
         let isConversation = ConversationOverview.workflowNames.contains(history.snapshot.workflow)
         for step in history.steps where step.value != nil || step.failure != nil {
             let request = step.request

@@ -29,7 +29,31 @@ class Model(scripted_model.Model):
             self.study(seconds=0.5)
         elif b"Read this book." in body:
             self.study(seconds=4)
+        elif b"Write a book." in body:
+            return self.write_book()
+        elif b"Nest arrays." in body and b'"tool_calls"' not in body:
+            return self.nest_arrays(waits=b"Wait." in body)
         self.answer({"messages": [{"content": ""}], "stream": json.loads(body).get("stream")}, ["ok"], None)
+
+    def write_book(self):
+        """Sends more than the kernel can buffer, and holds back the last byte for a moment."""
+        choice = {"message": {"content": "a" * 14_000_000}, "finish_reason": "stop"}
+        document = json.dumps({"choices": [choice]}).encode()
+        self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 64 << 10)
+        self.send_response(200)
+        self.send_header("Content-Type", "application/json")
+        self.send_header("Content-Length", str(len(document)))
+        self.end_headers()
+        self.wfile.write(document[:-1])
+        self.study(seconds=2)
+        self.wfile.write(document[-1:])
+
+    def nest_arrays(self, waits):
+        """Calls an unknown tool with 45,000 values, optionally after a call that waits for an approval."""
+        approved = [{"name": "raise", "arguments": '{"counter": "c", "amount": 100}'}] if waits else []
+        functions = [*approved, {"name": "unknown", "arguments": f"[{','.join(['[' * 49 + ']' * 49] * 900)}]"}]
+        calls = [{"id": function["name"], "function": function} for function in functions]
+        self.reply(json.dumps({"choices": [{"message": {"tool_calls": calls}, "finish_reason": "stop"}]}).encode())
 
     def study(self, seconds):
         with Model.lock:
@@ -111,6 +135,31 @@ class TestBlobMemory(ChannelCase):
         assert {ada.finish(id)["status"] for id in ids} == {"completed"}
         # Four requests fit into the user's share, and another one overdraws the budget.
         assert 1 <= Model.most_active <= 5
+
+    def test_long_responses_take_turns(self):
+        ada = self.user("ada")
+        Model.most_active = 0
+        ids = [ada.start("conversation", {"agent": "scribe", "input": "Write a book."}) for _ in range(3)]
+        assert {len(ada.finish(id)["result"]["output"]) for id in ids} == {14_000_000}
+        assert Model.most_active == 1
+
+    def test_a_waiting_conversation_does_not_keep_parsed_arguments(self):
+        ada = self.user("ada")
+        silo = psutil.Process(self.cluster.pids()["silo-1"])
+        before = silo.memory_info().rss
+        for _ in range(60):
+            ada.approval_of(ada.start("conversation", {"agent": "clerk", "input": "Nest arrays. Wait."}))
+        assert silo.memory_info().rss - before < 100 << 20
+
+    def test_the_parsed_arguments_in_a_fixture_count_like_blobs(self):
+        mallory = self.user("mallory", f"{READ},workflows:manage")
+        id = mallory.start("conversation", {"agent": "clerk", "input": "Nest arrays."})
+        assert mallory.finish(id)["status"] == "completed"
+        assert mallory.get(f"/v1/workflows/{id}/fixture")["toolCalls"]
+        # These responses leave room for the fixture's text, but not for its values.
+        for size in (7 << 20, 9 << 20):
+            self.open_response(mallory, f"/v1/blobs/{self.upload(mallory, size)}")
+        assert mallory.send("GET", f"/v1/workflows/{id}/fixture")[0] == 503
 
     def test_the_result_of_a_streamed_mcp_call_counts_until_it_is_read(self):
         mallory = self.user("mallory")

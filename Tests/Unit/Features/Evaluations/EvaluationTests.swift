@@ -24,6 +24,29 @@ import Testing
         #expect(try #require(result.recorded.toolCalls.first).name.count < 400)
     }
 
+    @Test func toolCallsWithTooManyValuesEndTheirCase() async throws {
+        let arguments = "[" + String(repeating: "0,", count: 10_000) + "0]"
+        let model = ScriptedModel(answering: { request in
+            request.messages.last?.role == .tool ? .assistant("Done.") : .calling("unknown", arguments)
+        })
+        let client = try await Shop.cluster(model: model).client
+        try await client.ask("hello", id: "a")
+        let report = try await evaluate(["a"], client: client) {
+            $0.cases = [EvaluationCase(agent: "desk", input: "hello")]
+        }
+        #expect(report.cases.map { $0.error?.contains("10000 JSON values") } == [true, true])
+    }
+
+    @Test func aCaseCannotSendProviderData() async throws {
+        let model = ScriptedModel { "\($0.messages.count { $0.providerData != nil })" }
+        var earlier = ChatMessage.assistant("Hi.")
+        earlier.providerData = ProviderData(provider: "any", json: "{}")
+        let given = EvaluationCase(agent: "desk", history: [.user("Hi."), earlier], input: "hello")
+        let evaluation = Evaluation(agent: "desk", cases: [given])
+        let report = try await Shop.cluster(model: model).client.evaluate(evaluation).result()
+        #expect(report.cases.map(\.candidate.answer) == ["0"])
+    }
+
     @Test func unchangedAgentRepeatsEveryTurn() async throws {
         let client = try await Shop.cluster().client
         let chat = try await client.conversation("chat", with: "desk")
