@@ -206,19 +206,22 @@ extension WorkflowGrain {
         turn.removeAll(from: .journal)
         turn.cancelReminder(WorkflowGrain.retentionReminder)
         try turn.releaseBlobs()
-        var approvals = workflow.approvals
-        approvals.endExecution()
-        approvals.carriesApproval = false
         let continuations = execution.continuations
         vacate()
-        workflow.approvals = approvals
         execution.continuations = continuations + 1
     }
 
-    /// Forgets the workflow. Only its step count remains, so that a new workflow gives its children new ids.
+    /// Forgets the workflow, except for what keeps its steps from being confused with those of a later one.
+    ///
+    /// The step count gives a new workflow's children and approval requests new ids. The hashes of the requests' names
+    /// keep a decision that names a step from reaching a new request.
     private mutating func vacate() {
+        var approvals = workflow.approvals
+        approvals.endExecution()
+        approvals.carriesApproval = false
         var state = WorkflowState.vacant
         state.execution.stepCount = execution.steps.count
+        approvals.save(to: &state)
         self = WorkflowGrain(state: state)
     }
 

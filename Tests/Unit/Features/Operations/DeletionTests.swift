@@ -197,6 +197,8 @@ func failure(of body: () async throws -> Any) async -> OrchestraError.Code? {
         let second = try await ada.start(Asking(details: "1000000"), id: "ask")
         try await cluster.advance(by: .seconds(1))
         #expect(await failure { try await cluster.client.submitApproval(stale, Approval(isApproved: true)) } != nil)
+        let byName = try cluster.client.workflow(Asking.self, id: second.id)
+        #expect(await failure { try await byName.submitApproval("ask", Approval(isApproved: true)) } == .conflict)
         // The end of the old id's retention must not remove the new workflow.
         try await cluster.advance(by: .days(40))
         #expect(try await second.status().status == .running)
