@@ -281,8 +281,11 @@ struct ConversationTurn {
             response = text
         }
         var entries: [ConversationEntry] = []
-        for (position, content) in reviewed.enumerated() where content != contents[position] {
+        for (position, content) in reviewed.enumerated()
+        where content != contents[position] || inputs[position].name != nil {
             inputs[position].parts = content.parts
+            // The middleware has not seen the sender's name, which would also become part of the prompt.
+            inputs[position].name = nil
             let replacement = ConversationEntry.InputReplacement(
                 body: StoredMessage(inputs[position]), position: position, decisions: takeDecisions())
             entries.append(.inputReplacement(replacement))

@@ -200,6 +200,14 @@ import Testing
         #expect(prompts.values == ["a|b|c"])
     }
 
+    @Test func removesTheNamesThatItHasNotChecked() async throws {
+        let agent = Agent("desk", instructions: "Help.", middleware: [Self.middleware(at: .input) { _ in .allow }])
+        let model = ScriptedModel { "Names: \($0.messages.compactMap(\.name).joined())." }
+        let client = try await TestCluster(Application(agents: [agent]), model: model).client
+        let history = [ChatMessage(.user, "a", name: "attack"), .assistant("b")]
+        #expect(try await client.start(Conversation(with: "desk", input: "c", history: history)).result() == "Names: .")
+    }
+
     @Test func neverSendsInputThatAFailedMiddlewareHasNotSeen() async throws {
         let (_, chat) = try await start(
             .input("classifier") { message, _ in
