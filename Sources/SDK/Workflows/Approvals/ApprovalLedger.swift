@@ -102,7 +102,8 @@ struct ApprovalLookup {
     /// - Throws: `QueryNotReady` until the request is made. ``OrchestraError`` with `conflict` if an earlier run made a
     ///   request with the same name, because the approver may have read that one.
     func number(of find: FindApproval) throws -> Int {
-        if let step = pendingSteps.first(where: { $0.name == find.step }) {
+        // The ledger hashes bytes, so another Unicode spelling of a reused name must not match.
+        if let step = pendingSteps.first(where: { $0.name.hasSameBytes(as: find.step) }) {
             guard !workflow.approvals.isReused(step.name) else {
                 let details = try pendingRequests().first { $0.step == step.name }?.details ?? ""
                 throw OrchestraError(
@@ -117,7 +118,7 @@ struct ApprovalLookup {
         // approver who decided.
         for entry in journal.dropFirst(Int(execution.firstEntry)) {
             guard let step = try JournalEntry(json: entry).step else { continue }
-            if step.name == find.step, step.kind == .approval { return step.number }
+            if step.name.hasSameBytes(as: find.step), step.kind == .approval { return step.number }
         }
         guard workflow.isRunning else {
             let reason = workflow.error.map { ": \($0)" } ?? "."

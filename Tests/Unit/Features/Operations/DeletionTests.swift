@@ -36,6 +36,15 @@ private struct Asking: Workflow {
     }
 }
 
+private struct AskingByName: Workflow {
+    var step: String
+
+    func run(_ context: WorkflowContext) async throws -> Bool {
+        try await context.requestApproval("Allowed?", details: "", approvers: "lead", timeout: .days(60), step: step)
+            .isApproved
+    }
+}
+
 private struct Brief: Workflow {
     static let retention: Duration? = .minutes(1)
 
@@ -202,6 +211,19 @@ func failure(of body: () async throws -> Any) async -> OrchestraError.Code? {
         // The end of the old id's retention must not remove the new workflow.
         try await cluster.advance(by: .days(40))
         #expect(try await second.status().status == .running)
+    }
+
+    @Test func aLateDecisionDoesNotApproveAnotherSpellingOfItsStep() async throws {
+        let cluster = try await TestCluster(Application(workflows: [AskingByName.self]))
+        let first = try await cluster.client.start(AskingByName(step: "Key"), id: "ask")
+        try await cluster.advance(by: .seconds(1))
+        try await first.delete()
+        try await cluster.advance(by: .seconds(1))
+        // Swift considers the Kelvin sign equal to a K.
+        let second = try await cluster.client.start(AskingByName(step: "\u{212A}ey"), id: "ask")
+        #expect(await failure { try await second.submitApproval("Key", Approval(isApproved: true)) } != nil)
+        // The request times out.
+        #expect(try await second.result() == false)
     }
 
     @Test func replacingAFinishedRunKeepsItsDecisions() async throws {
