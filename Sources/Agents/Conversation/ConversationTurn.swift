@@ -14,7 +14,7 @@ struct ConversationTurn {
     /// The failures of a model that do not depend on the content.
     private static let modelFailures: [ModelError.Code] = [
         .connectionFailed, .rateLimited, .serverError, .timedOut, .quotaExhausted, .unauthorized, .badResponse,
-        .limitReached, .overloaded,
+        .limitReached,
     ]
 
     /// The text that a model receives in place of input that it must not see.
@@ -109,7 +109,8 @@ struct ConversationTurn {
         if error.causeCode == .rejected || ConversationTurn.contentFailures.contains(cause) { return .forbidden }
         switch inputReview {
         // The next worker decides, because it knows whether the agent has such middleware.
-        case .unknown where error.causeCode == .interrupted:
+        // An overloaded worker can also have failed before it ran that middleware.
+        case .unknown where error.causeCode == .interrupted || error.causeCode == .overloaded:
             return .dependsOnMiddleware(agent: conversation.activeAgent)
         case .unknown: return ConversationTurn.modelFailures.contains(cause) ? .allowed : .forbidden
         case .pending: return .forbidden
