@@ -1,3 +1,4 @@
+import Foundation
 import OrchestraAgents
 import OrchestraCore
 import OrchestraModels
@@ -27,9 +28,9 @@ struct Contribution: Sendable {
 
 /// The transcript, the token usage and the termination conditions that the members of a team share during one task.
 struct Discussion: Sendable {
-    /// The maximum size of the text of a task, and of the history before it, in bytes. No model reads more, and the
-    /// silo makes a copy for each member's request.
-    private static let maximumTextSize = 8 << 20
+    /// The maximum size of a task's messages, and of the history before them, in bytes of JSON. No model reads more
+    /// text, and the silo makes a copy for each member's request.
+    private static let maximumSize = 8 << 20
 
     let team: TeamDefinition
     let context: WorkflowContext
@@ -44,14 +45,14 @@ struct Discussion: Sendable {
     /// The unused tokens, and the unused money in millionths. `nil` means that there is no limit.
     private var remaining: (tokens: Int?, micros: Int64?)
     private var signalChecks = 0
-    /// The size of the text of ``messages`` and of the coordinator's answers, in bytes.
-    private var textSize = 0
+    /// The size of ``messages`` and of the coordinator's answers, in bytes of JSON.
+    private var size = 0
 
-    init(team: TeamDefinition, request: AgentRequest, prefix: String, context: WorkflowContext) throws(OrchestraError) {
+    init(team: TeamDefinition, request: AgentRequest, prefix: String, context: WorkflowContext) throws {
         self.team = team
         self.context = context
         self.prefix = prefix
-        history = Discussion.latestMessages(of: request.history)
+        history = try Discussion.latestMessages(of: request.history)
         startedAt = context.now
         remaining = (
             [team.maxTokens, request.limits?.maxTokens].compactMap(\.self).min().map { max($0, 0) },
@@ -60,28 +61,30 @@ struct Discussion: Sendable {
         try append(.user(request.input, attachments: request.attachments))
     }
 
-    /// Returns as many of the latest messages as fit into ``maximumTextSize``.
-    private static func latestMessages(of history: [ChatMessage]) -> [ChatMessage] {
+    /// Returns the size of a message in bytes. It derives from the JSON, so it covers every field.
+    private static func encodedSize(of message: ChatMessage) throws -> Int { try JSONEncoder().encode(message).count }
+
+    /// Returns as many of the latest messages as fit into ``maximumSize``.
+    private static func latestMessages(of history: [ChatMessage]) throws -> [ChatMessage] {
         var size = 0
-        let tooOld = history.lastIndex { message in
-            size += message.content.utf8.count
-            return size > maximumTextSize
+        for index in history.indices.reversed() {
+            size += try encodedSize(of: history[index])
+            if size > maximumSize { return Array(history[(index + 1)...]) }
         }
-        return tooOld.map { Array(history[($0 + 1)...]) } ?? history
+        return history
     }
 
-    private mutating func append(_ message: ChatMessage) throws(OrchestraError) {
-        try count(message.content)
+    private mutating func append(_ message: ChatMessage) throws {
+        try count(message)
         messages.append(message)
     }
 
-    private mutating func count(_ text: String) throws(OrchestraError) {
-        textSize += text.utf8.count
-        guard textSize <= Discussion.maximumTextSize else {
+    private mutating func count(_ message: ChatMessage) throws {
+        size += try Discussion.encodedSize(of: message)
+        guard size <= Discussion.maximumSize else {
             throw OrchestraError(
-                .tooLarge,
-                "The messages of the team \"\(team.name)\" have more than \(Discussion.maximumTextSize) bytes of text.",
-                nextStep: "Send long texts as attachments.")
+                .tooLarge, "The messages of the team \"\(team.name)\" have more than \(Discussion.maximumSize) bytes.",
+                nextStep: "Upload long texts and large files as blobs, and attach them.")
         }
     }
 
@@ -152,7 +155,7 @@ struct Discussion: Sendable {
         charge(contribution)
         try contribution.check()
         // A manager's own conversation keeps the answer.
-        try count(answer.text)
+        try count(.assistant(answer.text))
         return answer
     }
 

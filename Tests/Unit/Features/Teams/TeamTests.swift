@@ -1,3 +1,4 @@
+import OrchestraModels
 import OrchestraTesting
 import Synchronization
 import Testing
@@ -146,16 +147,19 @@ extension TestCluster {
         #expect(try await cluster.speakers(of: run.id) == ["b"])
     }
 
-    @Test(arguments: [false, true])
-    func aTeamRefusesMoreTextThanAModelReads(isSteering: Bool) async throws {
+    enum LongPart: CaseIterable { case task, steering, attachmentName }
+
+    @Test(arguments: LongPart.allCases)
+    func aTeamRefusesMoreTextThanAModelReads(in part: LongPart) async throws {
         let long = String(repeating: "a", count: 9 << 20)
         let team = Team("line", .sequential([Team.Person("dana"), a]))
         let cluster = try await TestCluster(Application(agents: [team.agent]), model: echo)
-        let run = try await cluster.run(team, isSteering ? "task" : long)
-        if isSteering {
-            try await run.signal("steer", long)
-            try await cluster.advance(by: .days(2))
-        }
+        let file = OrchestraModels.Attachment(
+            data: [1], mediaType: "image/png", name: part == .attachmentName ? long : "a.png")
+        let run = try await cluster.client.start(
+            Conversation(with: team.name, input: part == .task ? long : "task", attachments: [file]))
+        if part == .steering { try await run.signal("steer", long) }
+        try await cluster.advance(by: .days(2))
         let error = await #expect(throws: OrchestraError.self) { _ = try await run.result() }
         #expect(error?.message.contains("\(8 << 20) bytes") == true)
     }
