@@ -18,12 +18,24 @@ public struct OutputSchema: Sendable {
     public static func json<Answer: Codable & Sendable>(_: Answer.Type) -> OutputSchema {
         OutputSchema(name: "\(Answer.self)", schema: JSONSchema.schema(of: Answer.self)) {
             text throws(OrchestraError) in
-            _ = try MessageCoding.decode(Answer.self, from: Bytes(OutputSchema.document(in: text).utf8))
+            _ = try OutputSchema.decode(Answer.self, fromResponse: text)
         }
     }
 
+    /// Decodes the JSON document in a model's response.
+    ///
+    /// - Throws: ``OrchestraError`` with `invalidArgument` if the document has another structure or too many values.
+    static func decode<Answer: Decodable>(_: Answer.Type, fromResponse text: String) throws(OrchestraError) -> Answer {
+        let json = Bytes(document(in: text).utf8)
+        guard json.withUnsafeBytes(JSONMeasurement.init(of:)).isCheapToParse else {
+            throw OrchestraError(
+                .invalidArgument, "The answer has more than \(JSONMeasurement.maximumCheapValueCount) JSON values.")
+        }
+        return try MessageCoding.decode(Answer.self, from: json)
+    }
+
     /// Extracts the JSON document from a response, because models often add prose or a code fence around it.
-    static func document(in text: String) -> Substring {
+    private static func document(in text: String) -> Substring {
         guard let start = text.firstIndex(where: { "{[".contains($0) }),
             let end = text.lastIndex(where: { "}]".contains($0) }),
             start < end

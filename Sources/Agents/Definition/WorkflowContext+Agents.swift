@@ -75,7 +75,7 @@ extension WorkflowContext {
         let text = try await runAgent(agent, Payload(input).text, step: step, timeout: timeout, retry: retry)
         if let text = text as? Output { return text }
         do throws(OrchestraError) {
-            return try MessageCoding.decode(Output.self, from: Bytes(OutputSchema.document(in: text).utf8))
+            return try OutputSchema.decode(Output.self, fromResponse: text)
         } catch {
             throw OrchestraError(
                 .agentFailed, "The answer of the agent \"\(agent.name)\" cannot be decoded: \(error.message)",

@@ -44,6 +44,6 @@ public struct AgentAnswer: Codable, Sendable, Hashable {
     ///
     /// - Throws: `OrchestraError` with `invalidArgument` if the answer has another structure.
     public func decode<Output: Decodable>(_: Output.Type) throws(OrchestraError) -> Output {
-        try MessageCoding.decode(Output.self, from: Bytes(OutputSchema.document(in: text).utf8))
+        try OutputSchema.decode(Output.self, fromResponse: text)
     }
 }

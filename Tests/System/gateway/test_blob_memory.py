@@ -171,6 +171,14 @@ class TestBlobMemory(ChannelCase):
             self.open_response(mallory, f"/v1/blobs/{self.upload(mallory, 9 << 20)}")
         assert '"orchestra/outcome":"unknown"' in mallory.call("POST", "/mcp", message, headers=headers)
 
+    def test_an_mcp_result_with_many_values_is_only_text(self):
+        ada = self.user("ada")
+        for count, is_parsed in ((10, True), (100_000, False)):
+            call = {"name": "Inflate", "arguments": {"text": json.dumps({"a": [0] * count}), "times": 1}}
+            message = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": call}
+            result = ada.call("POST", "/mcp", message, headers={"Accept": "application/json"})["result"]
+            assert (result["isError"], "structuredContent" in result) == (False, is_parsed)
+
     def test_long_transcripts_count_like_blobs(self):
         mallory = self.user("mallory", f"{READ},workflows:manage")
         # Each message is just too small for the blob store.

@@ -129,7 +129,9 @@ extension API.MCP.ToolResult {
     init(_ text: String, outcome: ToolOutcome) {
         self.init(content: [Text(text: text)], isError: outcome != .succeeded, metadata: ["orchestra/outcome": outcome])
         // Any other output is only text.
-        guard outcome == .succeeded, text.hasPrefix("{"), let object = try? JSONValue(parsing: text) else { return }
+        guard outcome == .succeeded, text.hasPrefix("{"), JSONMeasurement(text: text).isCheapToParse,
+            let object = try? JSONValue(parsing: text)
+        else { return }
         structuredContent = object
     }
 }

@@ -37,6 +37,11 @@ extension JSONMeasurement {
     /// The approximate memory that each element or member of a decoded value needs, in bytes.
     package static let elementSize = 64
 
+    /// Whether a node can parse the text without counting the memory of its values against a budget.
+    package var isCheapToParse: Bool { valueCount <= JSONMeasurement.maximumCheapValueCount }
+    /// The largest ``valueCount`` of a text that ``isCheapToParse``.
+    package static let maximumCheapValueCount = 100_000
+
     /// Returns the approximate size in memory of a JSON text's decoded value, in bytes.
     ///
     /// Many small objects need more than ten times as much memory as their text.

@@ -13,6 +13,11 @@ struct JSONMismatch: Error, CustomStringConvertible {
 
     /// Explains the error that a decoder threw while it decoded `text` as `type`.
     init<Value: Decodable>(_ error: any Error, of type: Value.Type, text: Bytes) {
+        guard text.withUnsafeBytes(JSONMeasurement.init(of:)).isCheapToParse else {
+            // Without the document, the explanation only lacks the value that was found.
+            description = Explanation(type: type, document: .none).text(error)
+            return
+        }
         do throws(JSONParseError) {
             let document = try JSONValue(parsing: text)
             description = Explanation(type: type, document: document).text(
@@ -43,24 +48,24 @@ struct JSONMismatch: Error, CustomStringConvertible {
 
 private struct Explanation {
     let type: Any.Type
-    let document: JSONValue
+    let document: JSONValue?
 
     func text(_ error: any Error) -> String {
         switch error as? DecodingError {
         case .keyNotFound(let key, let context):
             // List the names that the type does not know, because one of them may be a typo of the missing name.
-            let unknownNames = (document.value(at: context.codingPath)?.names ?? [])
+            let unknownNames = (document?.value(at: context.codingPath)?.names ?? [])
                 .filter { Swift.type(of: key).init(stringValue: $0) == nil }
                 .prefix(5).map { "\"\(path(context.codingPath + [AnyKey(stringValue: $0)]))\"" }
             return "\(type) needs \"\(path(context.codingPath + [key]))\""
                 + (unknownNames.isEmpty ? "" : ", but the JSON has " + unknownNames.joined(separator: ", "))
         case .typeMismatch(let expected, let context), .valueNotFound(let expected, let context):
             let subject = subject(context.codingPath)
-            guard let found = document.value(at: context.codingPath), let difference = found.difference(from: expected)
+            guard let found = document?.value(at: context.codingPath), let difference = found.difference(from: expected)
             else { return "\(subject) is not a valid \(expected): \(context.debugDescription)" }
             return "\(subject) must be \(difference)"
         case .dataCorrupted(let context):
-            let found = document.value(at: context.codingPath)?.jsonText.prefix(80) ?? "read"
+            let found = document?.value(at: context.codingPath)?.jsonText.prefix(80) ?? "read"
             return "\(subject(context.codingPath)) cannot be \(found): \(context.debugDescription)"
         default: return "\(type) cannot be decoded: \(error)"
         }

@@ -538,4 +538,10 @@ import Testing
         }
         #expect(error?.message.contains("does not match the output schema") == true)
     }
+
+    @Test func anAnswerWithTooManyValuesIsNotDecoded() {
+        let answer = "[" + String(repeating: "0,", count: 100_000) + "0]"
+        let error = #expect(throws: OrchestraError.self) { try OutputSchema.json([Int].self).check(answer) }
+        #expect(error?.code == .invalidArgument)
+    }
 }

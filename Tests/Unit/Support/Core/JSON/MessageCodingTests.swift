@@ -64,4 +64,13 @@ import Testing
         #expect(error?.code == .invalidArgument)
         #expect(error?.message == message)
     }
+
+    @Test func aTextWithManyValuesIsNotParsedForItsError() {
+        let json = #"{"misspelled":["# + String(repeating: "0,", count: 100_000) + "0]}"
+        let error = #expect(throws: OrchestraError.self) {
+            try MessageCoding.decode(Deposit.self, from: Bytes(json.utf8))
+        }
+        #expect(error?.message.hasPrefix("Deposit needs") == true)
+        #expect(error?.message.contains("misspelled") == false)
+    }
 }
