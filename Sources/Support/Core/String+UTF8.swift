@@ -95,9 +95,14 @@ extension String {
     ///
     /// Check this for a name that grants access, because Swift treats all spellings of a text as equal.
     package var isComposed: Bool {
+        return composedUTF8.elementsEqual(utf8)
+    }
+
+    /// The bytes of the text in Unicode's composed form, which are the same for all equal strings.
+    package var composedUTF8: [UInt8] {
         var composed: [UInt8] = []
         // This is the normalization that `==` uses. Foundation's differs for Hangul and for recent scripts.
         _withNFCCodeUnits { composed.append($0) }
-        return composed.elementsEqual(utf8)
+        return composed
     }
 }

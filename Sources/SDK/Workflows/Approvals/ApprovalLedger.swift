@@ -34,7 +34,7 @@ struct ApprovalLedger: Sendable {
     /// Remembers that a request has been made.
     mutating func record(_ request: StepRequest) {
         if request.approval?.authorizes == nil { carriesApproval = true }
-        let hash = murmur2(request.name.utf8)
+        let hash = ApprovalLedger.hash(of: request.name)
         guard names.count < ApprovalLedger.rememberedNames, !names.contains(hash) else { return }
         names.append(hash)
     }
@@ -70,8 +70,11 @@ struct ApprovalLedger: Sendable {
 
     /// Returns whether an earlier execution may have made a request with this step name.
     func isReused(_ name: String) -> Bool {
-        earlierNames.count >= ApprovalLedger.rememberedNames || earlierNames.contains(murmur2(name.utf8))
+        earlierNames.count >= ApprovalLedger.rememberedNames || earlierNames.contains(ApprovalLedger.hash(of: name))
     }
+
+    /// Returns the same hash for all Unicode spellings of a name, because an approver cannot tell them apart.
+    private static func hash(of name: String) -> Int32 { murmur2(name.composedUTF8) }
 }
 
 /// Answers the queries about a workflow's approval requests.
@@ -102,7 +105,6 @@ struct ApprovalLookup {
     /// - Throws: `QueryNotReady` until the request is made. ``OrchestraError`` with `conflict` if an earlier run made a
     ///   request with the same name, because the approver may have read that one.
     func number(of find: FindApproval) throws -> Int {
-        // The ledger hashes bytes, so another Unicode spelling of a reused name must not match.
         if let step = pendingSteps.first(where: { $0.name.hasSameBytes(as: find.step) }) {
             guard !workflow.approvals.isReused(step.name) else {
                 let details = try pendingRequests().first { $0.step == step.name }?.details ?? ""

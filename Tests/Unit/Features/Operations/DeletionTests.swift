@@ -213,14 +213,15 @@ func failure(of body: () async throws -> Any) async -> OrchestraError.Code? {
         #expect(try await second.status().status == .running)
     }
 
-    @Test func aLateDecisionDoesNotApproveAnotherSpellingOfItsStep() async throws {
+    /// Swift considers the Kelvin sign equal to a K.
+    @Test(arguments: [("Key", "\u{212A}ey"), ("\u{212A}ey", "Key")])
+    func aLateDecisionDoesNotApproveAnotherSpellingOfItsStep(_ earlier: String, _ later: String) async throws {
         let cluster = try await TestCluster(Application(workflows: [AskingByName.self]))
-        let first = try await cluster.client.start(AskingByName(step: "Key"), id: "ask")
+        let first = try await cluster.client.start(AskingByName(step: earlier), id: "ask")
         try await cluster.advance(by: .seconds(1))
         try await first.delete()
         try await cluster.advance(by: .seconds(1))
-        // Swift considers the Kelvin sign equal to a K.
-        let second = try await cluster.client.start(AskingByName(step: "\u{212A}ey"), id: "ask")
+        let second = try await cluster.client.start(AskingByName(step: later), id: "ask")
         #expect(await failure { try await second.submitApproval("Key", Approval(isApproved: true)) } != nil)
         // The request times out.
         #expect(try await second.result() == false)
