@@ -1,5 +1,3 @@
-import Foundation
-
 /// A text table whose columns are as wide as their widest cell.
 struct TextTable {
     let lines: [String]
@@ -11,7 +9,8 @@ struct TextTable {
             ([header] + rows).map { $0[column].count }.max() ?? 0
         }
         lines = ([header] + rows).map { row in
-            let cells = zip(row, widths).map { $0.padding(toLength: $1, withPad: " ", startingAt: 0) }
+            // Foundation's `padding` counts UTF-16 units, so it would cut off the end of some cells.
+            let cells = zip(row, widths).map { $0 + String(repeating: " ", count: $1 - $0.count) }
             return cells.joined(separator: "  ").trimmingTrailingSpaces
         }
     }

@@ -97,6 +97,9 @@ import Testing
         #expect("a\u{1B}[2Jb\tc\n".withoutControlCharacters == "a\u{FFFD}[2Jb\tc\n")
         #expect("\u{202E}9\u{200F}00".withoutControlCharacters == "\u{FFFD}9\u{FFFD}00")
         #expect(TextTable(header: ["ID"], rows: [["x\ny\u{7}"]]).lines == ["ID", "x y\u{FFFD}"])
+        // The variation selectors make this cell longer in UTF-16 than in characters.
+        let amount = "E\u{FE0F}U\u{FE0F}R 1000"
+        #expect(TextTable(header: ["ID"], rows: [[amount]]).lines == ["ID", amount])
     }
 
     @Test func helpAndVersionExitSuccessfully() throws {
