@@ -141,7 +141,7 @@ struct ChatCommand: ApplicationCommand {
         }
         guard let decision else { return }
         do throws(OrchestraError) {
-            try await client.workflow(Conversation.self, id: request.workflowID).submitApproval(request.step, decision)
+            try await client.submitApproval(request, decision)
         } catch {
             guard error.code == .conflict else { throw error }
             Console.printError(error.message)
