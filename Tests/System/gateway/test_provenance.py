@@ -570,6 +570,12 @@ class TestProvenance(ChannelCase):
         self.ada.start("ask-approval", {"details": "A refund."}, id=id)
         assert decide(self.lead, pending(self.lead)["id"]) == 200
 
+    def test_a_user_cannot_choose_an_id_that_is_displayed_as_another(self):
+        for id in ("invoice\n17", " invoice", "invoice ", "invoice  17", "invoice\u00a017", "pay\x01", "pay\u202e"):
+            assert self.ada.try_start("ask-approval", {"details": "A refund."}, id=id)[0] == 400, id
+        assert self.ada.send("POST", "/v1/conversations/chat%0A1", {"agent": "scribe", "text": "Hi."})[0] == 400
+        assert self.ada.try_start("ask-approval", {"details": "A refund."}, id="invoice 17")[0] == 202
+
     def test_the_id_of_an_approval_needs_no_escaping(self):
         self.ada.start("ask-approval", {"details": "A refund."}, id="plain")
         assert self.lead.send("POST", f"/v1/approvals/{pending(self.lead)['id']}", {"decision": "approve"})[0] == 200
