@@ -8,7 +8,8 @@ package import OrchestraCore
 ///
 /// It is also in Unicode's composed form. Swift treats all spellings of a text as equal, but they are different keys,
 /// so a table that is keyed by strings would otherwise mix up the workflows of two users. It has no characters
-/// that a terminal replaces or hides, so an approver who copies a displayed id never gets another workflow's.
+/// that the command line replaces, so an exact copy of a displayed id names the same workflow. It can still have
+/// invisible characters, and letters that look like others.
 package struct ChosenWorkflowID: Sendable {
     /// The maximum length in bytes, including the tenant's prefix.
     package static let maximumLength = GrainID.maximumKeyLength - 12
