@@ -1,7 +1,9 @@
 import OrchestraCore
 import Synchronization
 
-/// Counts the replies to queries in an account. See ``OrchestraClient/countingLargeReplies(beyond:)``.
+/// Counts the replies to queries in an account, with the size that they have when they are decoded.
+///
+/// See ``OrchestraClient/countingLargeReplies(beyond:)``.
 final class CountedReplies: GrainCallHandler {
     private enum Attempt {
         case counted(GrainCallReply)
@@ -42,7 +44,7 @@ final class CountedReplies: GrainCallHandler {
 
     private func attempt(_ query: GrainCallRequest, reservedSize: Int) async throws(OrchestraError) -> Attempt {
         let reply = try await next.handle(query)
-        let size = reply.payload.count
+        let size = reply.payload.withUnsafeBytes(JSONMeasurement.decodedSize(of:))
         guard receivedSize.add(size, ordering: .relaxed).newValue > allowance else { return .counted(reply) }
         let missingSize = size - reservedSize
         return try account.reserveIfAvailable(missingSize) ? .counted(reply) : .dropped(missingSize: missingSize)

@@ -237,18 +237,13 @@ struct RequestBodies: Sendable {
         case .object(let members):
             for (_, member) in members { try countValues(inStringsOf: member, remaining: &remaining, levels: levels) }
         case .string(let text):
-            guard levels > 0, beginsLikeJSON(text) else { return }
+            guard levels > 0, text.beginsLikeJSONContainer else { return }
             remaining -= JSONMeasurement(text: text).valueCount
             guard remaining >= 0 else { throw tooManyValues }
             // A text that is not JSON has no strings inside it.
             guard text.utf8.count > smallStringSize, let embedded = try? JSONValue(parsing: text) else { return }
             try countValues(inStringsOf: embedded, remaining: &remaining, levels: levels - 1)
         }
-    }
-
-    private static func beginsLikeJSON(_ text: String) -> Bool {
-        let first = text.unicodeScalars.first { !$0.properties.isWhitespace && $0 != "\u{FEFF}" }
-        return first == "{" || first == "["
     }
 
     private static func parse(_ text: some Collection<UInt8>, replacesUnpairedSurrogates: Bool) throws(Problem)

@@ -3,7 +3,7 @@ import OrchestraGrains
 
 extension Payload {
     /// The approximate size of the value in memory when it has been decoded, in bytes.
-    var decodedSize: Int { isJSON ? JSONMeasurement.decodedSize(ofText: text) : text.utf8.count }
+    var decodedSize: Int { JSONMeasurement.decodedSize(ofText: text) }
 }
 
 extension BlobMemoryBudget.Account {

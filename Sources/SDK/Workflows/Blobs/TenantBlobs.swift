@@ -7,6 +7,8 @@ package struct TenantBlobs: Sendable {
     package static let maximumSize = 100 << 20
     /// The timeout of calls to a blob's record. It allows for the failover of a silo.
     private static let callTimeout = Duration.seconds(30)
+    /// The size up to which the JSON values of a text do not count against an account, in bytes.
+    private static let uncountedSizeOfValues = 64 << 10
 
     fileprivate let cluster: OrchestraClient
     fileprivate let tenant: Tenant
@@ -109,9 +111,17 @@ package struct TenantBlobs: Sendable {
     }
 
     /// Returns the text that a ``BlobReference`` stands for. Any other text is returned unchanged.
+    ///
+    /// The caller may decode the text, so the JSON values in a tenant's text count against the client's account.
     package func resolve(_ text: String) async throws(OrchestraError) -> String {
-        guard let reference = BlobReference(text) else { return text }
-        return String(decoding: try await read(reference.id), as: UTF8.self)
+        var resolved = text
+        if let reference = BlobReference(text) {
+            resolved = String(decoding: try await read(reference.id), as: UTF8.self)
+        }
+        guard tenant != .none, let account = cluster.blobAccount else { return resolved }
+        let sizeOfValues = JSONMeasurement.decodedSize(ofText: resolved) - resolved.utf8.count
+        if sizeOfValues > TenantBlobs.uncountedSizeOfValues { try await account.reserve(sizeOfValues) }
+        return resolved
     }
 
     private func secret() async throws(OrchestraError) -> String {

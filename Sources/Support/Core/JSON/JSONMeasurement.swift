@@ -8,20 +8,27 @@ package struct JSONMeasurement: Sendable {
 
     /// Measures a text, which need not be valid JSON.
     package init(of text: UnsafeRawBufferPointer) {
+        guard let bytes = text.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return }
+        // Iterators and repeated conversions would take seconds for a large value in the development build.
+        let backslash = UInt8(ascii: "\\")
+        let quotationMark = UInt8(ascii: "\"")
+        let comma = UInt8(ascii: ",")
+        let bracket = UInt8(ascii: "[")
+        let brace = UInt8(ascii: "{")
+        let space = UInt8(ascii: " ")
         let end = text.count
         var index = 0
         var isInString = false
-        // An iterator would take seconds for a large value in a debug build.
         while index < end {
-            let byte = text[index]
-            if isInString, byte == UInt8(ascii: "\\") {
-                index += index + 1 < end && text[index + 1] == UInt8(ascii: "u") ? 5 : 1
-            } else if byte == UInt8(ascii: "\"") {
+            let byte = bytes[index]
+            if isInString, byte == backslash {
+                index += index + 1 < end && bytes[index + 1] == UInt8(ascii: "u") ? 5 : 1
+            } else if byte == quotationMark {
                 isInString.toggle()
-            } else if !isInString, byte == UInt8(ascii: ",") || byte == UInt8(ascii: "[") || byte == UInt8(ascii: "{") {
+            } else if !isInString, byte == comma || byte == bracket || byte == brace {
                 valueCount += 1
             }
-            if isInString || byte > UInt8(ascii: " ") { size += 1 }
+            if isInString || byte > space { size += 1 }
             index += 1
         }
     }
@@ -49,8 +56,19 @@ extension JSONMeasurement {
         text.count + JSONMeasurement(of: text).valueCount * elementSize
     }
 
-    /// Returns the approximate size in memory of a JSON text's decoded value, in bytes.
+    /// Returns the approximate size in memory that a text can take when it has been decoded, in bytes.
+    ///
+    /// The text need not be declared as JSON, because a reader can also decode a value from a plain string.
     package static func decodedSize(ofText text: String) -> Int {
-        text.utf8.count + JSONMeasurement(text: text).valueCount * elementSize
+        guard text.beginsLikeJSONContainer else { return text.utf8.count }
+        return text.utf8.count + JSONMeasurement(text: text).valueCount * elementSize
+    }
+}
+
+extension String {
+    /// Whether the text begins like a JSON object or array.
+    package var beginsLikeJSONContainer: Bool {
+        let first = unicodeScalars.first { !$0.properties.isWhitespace && $0 != "\u{FEFF}" }
+        return first == "{" || first == "["
     }
 }

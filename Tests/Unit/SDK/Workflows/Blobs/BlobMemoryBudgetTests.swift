@@ -63,6 +63,32 @@ import Testing
         others[1].close()
     }
 
+    @Test func repliesAndResolvedTextsCountAsTheValuesThatTheyBecome() async throws {
+        struct NestedReplies: GrainCallHandler {
+            static let text = "[" + String(repeating: "[],", count: 2_000) + "0]"
+
+            func handle(_ request: GrainCallRequest) async throws(OrchestraError) -> GrainCallReply {
+                GrainCallReply(version: 1, payload: Bytes(NestedReplies.text.utf8))
+            }
+        }
+        var client = OrchestraClient(handler: NestedReplies())
+        client.blobMemory = BlobMemoryBudget(limit: 1 << 20)
+        let reader = client.countingOnePage()
+        _ = try await reader.grain(WorkflowGrain.self, key: "~evil~w").query(GetDocument(untilFinished: false))
+        #expect(reader.blobAccount?.size ?? 0 > 250_000)
+
+        let task = client.withNewBlobAccount()
+        _ = try await task.blobs(of: "~evil~w").resolve(NestedReplies.text)
+        #expect(task.blobAccount?.size ?? 0 > 250_000)
+    }
+
+    @Test(arguments: ["", " \n", "\u{FEFF}"])
+    func jsonInAPlainTextCountsAsValues(prefix: String) {
+        let text = prefix + "[" + String(repeating: "0,", count: 1_000) + "0]"
+        #expect(Payload(text: text, isJSON: false).decodedSize > 64_000)
+        #expect(Payload(text: "a" + text, isJSON: false).decodedSize < 3_000)
+    }
+
     @Test func inputsInRecordsCountTowardTheBudget() throws {
         struct Holds: Workflow {
             var items: [[String: Int]]
