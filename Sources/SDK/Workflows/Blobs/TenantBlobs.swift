@@ -9,6 +9,8 @@ package struct TenantBlobs: Sendable {
     private static let callTimeout = Duration.seconds(30)
     /// The size up to which the JSON values of a text do not count against an account, in bytes.
     private static let uncountedSizeOfValues = 64 << 10
+    /// Keeps one tenant from using all of this process's connections to the store, of which S3's client has 1,024.
+    private static let storeQueues = TenantQueues(concurrency: 256)
 
     fileprivate let cluster: OrchestraClient
     fileprivate let tenant: Tenant
@@ -32,7 +34,7 @@ package struct TenantBlobs: Sendable {
         }
         let info = BlobInfo(
             size: contents.count, mediaType: mediaType.truncated(toBytes: 200), name: name?.truncated(toBytes: 500))
-        let store = try store()
+        try requireStore()
         let salt = if let owner { "\(try await secret()) \(owner)" } else { "" }
         let id = BlobID.of(contents, salt: "\(salt)\n\(info.mediaType)\n\(info.name ?? "")")
         let known = try await describe(id)
@@ -48,7 +50,9 @@ package struct TenantBlobs: Sendable {
             stored = try await reserve(id, BlobRecord.Reserve(info: info, owner: owner))
         }
         guard let key = stored?.objectKey else { throw missing(id) }
-        if try await !store.contains(key) { try await store.write(contents, to: key) }
+        try await withStore { store throws(OrchestraError) in
+            if try await !store.contains(key) { try await store.write(contents, to: key) }
+        }
         return id
     }
 
@@ -58,7 +62,8 @@ package struct TenantBlobs: Sendable {
     package func keep(_ id: String) async throws(OrchestraError) -> BlobInfo {
         _ = try await info(of: id)
         // A backup has the record of a released blob, but not its contents.
-        guard let contents = try await reserve(id, BlobRecord.Reserve()), try await store().contains(contents.objectKey)
+        guard let contents = try await reserve(id, BlobRecord.Reserve()),
+            try await withStore({ store throws(OrchestraError) in try await store.contains(contents.objectKey) })
         else { throw missing(id) }
         return contents.info
     }
@@ -76,10 +81,11 @@ package struct TenantBlobs: Sendable {
     /// - Throws: ``OrchestraError`` with `notFound` if the tenant has no such blob, with `unavailable` if this
     ///   node's store does not have it, and the errors of ``BlobMemoryBudget/Account/reserve(_:)``.
     package func read(_ id: String) async throws(OrchestraError) -> [UInt8] {
-        let store = try store()
+        try requireStore()
         guard let contents = try await describe(id).contents else { throw missing(id) }
         try await cluster.blobAccount?.reserve(contents.info.size)
-        guard let bytes = try await store.read(contents.objectKey), bytes.count == contents.info.size else {
+        let bytes = try await withStore { store throws(OrchestraError) in try await store.read(contents.objectKey) }
+        guard let bytes, bytes.count == contents.info.size else {
             throw OrchestraError(
                 .unavailable, "The blob \(id) is missing from this node's blob store, or is damaged.",
                 nextStep: "Give all nodes the same blobs.url. The `doctor` command checks this.")
@@ -161,7 +167,20 @@ package struct TenantBlobs: Sendable {
         return try cluster.grain(BlobRecord.self, key: tenant.key(id))
     }
 
-    private func store() throws(OrchestraError) -> any BlobStore {
+    /// Uses the store when it is the turn of this operation among those of its tenant.
+    private func withStore<Value>(
+        _ operation: (any BlobStore) async throws(OrchestraError) -> Value
+    ) async throws(OrchestraError) -> Value {
+        let store = try requireStore()
+        let result = try await TenantBlobs.storeQueues.runUnlessCancelled(for: tenant) { () throws(OrchestraError) in
+            try await operation(store)
+        }
+        guard let result else { throw OrchestraError(.unavailable, "The wait for the blob store was cancelled.") }
+        return result
+    }
+
+    @discardableResult
+    private func requireStore() throws(OrchestraError) -> any BlobStore {
         guard let store = cluster.blobStore else {
             throw OrchestraError(
                 .unimplemented, "The value is in the blob store, but this client has no access to that store.",
