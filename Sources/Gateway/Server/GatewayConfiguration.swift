@@ -96,6 +96,8 @@ package struct GatewayLimits: Sendable, Hashable {
     package var maximumConcurrentTriggers = 4096
     /// The maximum total size of the request bodies that are being read or written to Kafka. Further requests get 503.
     package var maximumBodyBytes = 64 << 20
+    /// The maximum total number of JSON values in the bodies of the requests in progress. Further requests get 503.
+    package var maximumBodyValues = 4_000_000
     /// The timeout for receiving a request body. It restarts while a large body keeps arriving.
     package var bodyTimeout = Duration.seconds(30)
     /// The time after which an idle connection is closed.

@@ -26,6 +26,8 @@ struct RequestBodies: Sendable {
     let byteLimiter: ConcurrencyLimiter
     /// Limits the total size of large bodies separately, so that they cannot crowd out ordinary requests.
     private let largeByteLimiter: ConcurrencyLimiter
+    /// Limits the total number of JSON values in the bodies of all requests in progress.
+    private let valueLimiter: ConcurrencyLimiter
     /// Limits the number of requests in progress.
     let requestLimiter: ConcurrencyLimiter
     /// A request without a body is cheap to send but can load much data, so only some of each tenant's run at a time.
@@ -35,11 +37,12 @@ struct RequestBodies: Sendable {
         self.limits = limits
         byteLimiter = ConcurrencyLimiter(maximumCount: limits.maximumBodyBytes)
         largeByteLimiter = ConcurrencyLimiter(maximumCount: limits.maximumLargeBodyBytes)
+        valueLimiter = ConcurrencyLimiter(maximumCount: limits.maximumBodyValues)
         requestLimiter = ConcurrencyLimiter(maximumCount: limits.maximumConcurrentTriggers)
     }
 
-    /// Reads a JSON body and passes it to `use`. The request and its bytes count against the limits until `use`
-    /// returns.
+    /// Reads a JSON body and passes it to `use`. The request, its bytes and its values count against the limits until
+    /// `use` returns.
     ///
     /// - Parameter mayBeLarge: Whether the endpoint moves large input to the blob store.
     /// - Throws: ``Problem`` 413 for a body that is too large, 503 if the gateway is overloaded, and the errors of
@@ -55,11 +58,18 @@ struct RequestBodies: Sendable {
             // Parsed JSON takes many times the memory of its text, so an oversized input is rejected before it is
             // parsed.
             let limit = limits.maximumInputSize + RequestBodies.envelopeSize
+            let measured = body.withUnsafeReadableBytes(JSONMeasurement.init(of:))
             if body.readableBytes > limit {
-                let measured = body.withUnsafeReadableBytes(JSONMeasurement.init(of:))
                 if measured.size > limit, !isLarge { try limits.check(inputSize: measured.size) }
                 guard measured.valueCount <= RequestBodies.maximumValues else { throw RequestBodies.tooManyValues }
             }
+            guard valueLimiter.acquire(measured.valueCount, for: context.holder) else {
+                throw Problem(
+                    .serviceUnavailable, code: "overloaded",
+                    detail: "The requests in progress already have \(valueLimiter.count) JSON values.",
+                    nextStep: "Retry in a second.", retryAfter: 1)
+            }
+            defer { valueLimiter.release(measured.valueCount, for: context.holder) }
             return try await use(body)
         }
     }

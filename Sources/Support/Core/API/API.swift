@@ -99,7 +99,8 @@ package protocol JSONUnion: Decodable {
 /// A value that is either a string or has another form.
 package enum StringOr<Other: Codable & Sendable>: APIValue, JSONUnion {
     case string(String)
-    case other(Other)
+    // Without the indirection, each string in an array would take the memory of the other form.
+    indirect case other(Other)
 
     package static var alternatives: [any Decodable.Type] { [String.self, Other.self] }
 

@@ -219,6 +219,20 @@ import Testing
         }
     }
 
+    @Test(arguments: ["/v1/workflows", "/v1/workflows/x/signals/go", "/v1/chat/completions", "/mcp"])
+    func limitsTotalBodyValues(path: String) async throws {
+        var limits = GatewayLimits()
+        limits.maximumBodyValues = 8
+        try await withGateway(limits: limits) { _, port in
+            let refused = try await post(port, Array(#"{"input":[[[[[[[[]]]]]]]]}"#.utf8), to: path)
+            #expect(refused.status == 503 && refused.headers["retry-after"] == "1")
+            for _ in 0..<8 {
+                let accepted = try await trigger(port, Self.body)
+                #expect(accepted.status == 202, "The capacity must be released.")
+            }
+        }
+    }
+
     @Test func unsentBodiesDoNotBlockOtherCallers() async throws {
         var limits = GatewayLimits()
         limits.maximumConcurrentTriggers = 2
