@@ -84,7 +84,8 @@ struct ConversationEndpoint: Sendable {
             try await writer.send(data: event.data.jsonText, named: event.name)
         } isAbandoned: {
         }
-        let inputSize = message.text.utf8.count + stored.totalSize + StreamSlot.listenerSize
+        let textSize = message.text.utf8.count + message.text.jsonEscapeOverhead
+        let inputSize = textSize + stored.totalSize + StreamSlot.listenerSize
         return EventReply(base: try stream.response(streams, inputSize: inputSize, context))
     }
 

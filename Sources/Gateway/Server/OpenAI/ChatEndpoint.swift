@@ -148,7 +148,7 @@ struct ChatEndpoint: Sendable {
         _ run: Run, encoder: some CompletionAPI, request: Request, context: Routes.Context
     ) async throws -> Response {
         let (events, continuation) = AsyncStream.makeStream(of: ConversationEvent.self)
-        let usage = try await context.waitForResult(to: request, streams, inputSize: run.request.size) {
+        let usage = try await context.waitForResult(to: request, streams, inputSize: run.request.encodedSize) {
             try await follow(run) { continuation.yield($0) }
         } abandon: {
             await abandon(run)
@@ -238,7 +238,7 @@ struct ChatEndpoint: Sendable {
             try await writer.send(data: event.data, named: event.name)
         } isAbandoned: {
             await abandon(run)
-        }.response(streams, inputSize: run.request.size + StreamSlot.listenerSize, context)
+        }.response(streams, inputSize: run.request.encodedSize + StreamSlot.listenerSize, context)
     }
 
     /// Runs the conversation and passes each piece of text to `emit`.

@@ -41,6 +41,9 @@ struct CompletionEvent: Sendable {
 /// The agent configures its own model and tools. Sampling parameters and the client's tools are therefore ignored,
 /// unless the request depends on them.
 struct CompletionRequest: Sendable {
+    /// The maximum number of attachments in all messages. Each is stored before the completion starts.
+    private static let maximumAttachments = 1_000
+
     var model: String
     /// The history, followed by the user message to answer.
     var messages: [ChatMessage] = []
@@ -60,6 +63,9 @@ struct CompletionRequest: Sendable {
             return size + message.content.utf8.count + overhead + message.attachments.totalSize
         }
     }
+
+    /// The ``size`` with the escapes that the messages get when they are encoded for a silo.
+    var encodedSize: Int { messages.reduce(size) { $0 + $1.content.jsonEscapeOverhead } }
 
     var conversation: Conversation {
         let attachments = messages.last?.attachments ?? []
@@ -106,6 +112,11 @@ struct CompletionRequest: Sendable {
         guard messages.count <= WorkflowAdmission.maximumMessages else {
             throw .invalid(
                 "There are more than \(WorkflowAdmission.maximumMessages) messages.", "Leave out the oldest ones.")
+        }
+        guard messages.reduce(0, { $0 + $1.attachments.count }) <= CompletionRequest.maximumAttachments else {
+            throw .invalid(
+                "The messages have more than \(CompletionRequest.maximumAttachments) attachments.",
+                "Leave out the oldest ones.")
         }
     }
 

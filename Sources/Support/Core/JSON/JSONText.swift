@@ -75,6 +75,25 @@ extension JSONValue {
     }
 }
 
+extension String {
+    /// The number of bytes that escaping adds to the text in a JSON string.
+    package var jsonEscapeOverhead: Int {
+        var text = self
+        return text.withUTF8 { bytes in
+            var overhead = 0
+            var index = firstSpecialByte(in: bytes, from: 0)
+            while index < bytes.count {
+                switch bytes[index] {
+                case 0x22, 0x5C, 0x0A, 0x0D, 0x09: overhead += 1
+                default: overhead += 5
+                }
+                index = firstSpecialByte(in: bytes, from: index + 1)
+            }
+            return overhead
+        }
+    }
+}
+
 extension [UInt8] {
     fileprivate mutating func appendJSONString(_ string: String) {
         var string = string

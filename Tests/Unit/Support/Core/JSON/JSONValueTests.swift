@@ -15,6 +15,11 @@ import Testing
         #expect(chunks.allSatisfy { $0.count < 7 * (64 << 10) })
     }
 
+    @Test func theOverheadOfEscapesIsExact() {
+        let text = String(decoding: 0...127, as: UTF8.self) + "é🎻"
+        #expect(text.utf8.count + text.jsonEscapeOverhead + 2 == JSONValue.string(text).jsonBytes.count)
+    }
+
     @Test func stringsAreEscaped() {
         #expect(text(.string("a\"\\\n\r\t\u{0}\u{1F}é🎻/")) == #""a\"\\\n\r\t\u0000\u001fé🎻/""#)
         #expect(text(.string("")) == #""""#)
