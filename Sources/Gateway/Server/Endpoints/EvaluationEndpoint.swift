@@ -59,9 +59,12 @@ struct EvaluationEndpoint: Sendable {
                 .notFound, code: "notFound", detail: "The workflow \"\(id.prefix(100))\" is not an evaluation.")
         }
         let output = try await context.cluster.blobs(of: id).resolve(status.output ?? "null")
-        let results = API.EvaluationStatus.Results(
-            progress: try await evaluation.query("progress", as: Evaluation.Progress.self),
-            report: try MessageCoding.decode(EvaluationReport?.self, from: Bytes(output.utf8)))
-        return try Reply(API.EvaluationStatus(workflow: API.Workflow(summarizing: status), results: results))
+        let progress = try await evaluation.query("progress", as: Evaluation.Progress.self)
+        var document = API.EvaluationStatus(
+            workflow: API.Workflow(summarizing: status), results: .init(progress: progress, report: nil)
+        ).json
+        // `.number` is encoded verbatim, so it can embed the stored report without parsing it.
+        document.set("report", .number(output))
+        return Reply(encoded: .json(.ok, document))
     }
 }

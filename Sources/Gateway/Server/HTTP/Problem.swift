@@ -128,10 +128,11 @@ extension Response {
             return json(status, text: body.jsonBytes, contentType: contentType)
         }
         // The text is encoded twice, once to measure it and once to send it, so that it is never in memory at once.
-        let length = JSONChunks(body).reduce(0) { $0 + $1.count } + "\n".utf8.count
+        let chunks = JSONChunks(body)
+        let length = chunks.reduce(0) { $0 + $1.count } + "\n".utf8.count
         var response = encoded(status, ByteBuffer(), contentType: contentType)
         response.body = ResponseBody(contentLength: length) { writer in
-            for chunk in JSONChunks(body) { try await writer.write(ByteBuffer(bytes: chunk)) }
+            for chunk in chunks { try await writer.write(ByteBuffer(bytes: chunk)) }
             try await writer.write(ByteBuffer(staticString: "\n"))
             try await writer.finish(nil)
         }

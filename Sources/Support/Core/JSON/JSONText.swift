@@ -49,7 +49,7 @@ extension JSONValue {
         }
     }
 
-    private func write(to text: inout [UInt8]) {
+    func write(to text: inout [UInt8]) {
         switch self {
         case .null: text += "null".utf8
         case .bool(let value): text += value ? "true".utf8 : "false".utf8
