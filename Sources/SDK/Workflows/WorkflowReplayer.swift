@@ -144,12 +144,15 @@ struct WorkflowJournal {
     ///
     /// - Returns: The run and the version of its function.
     /// - Throws: ``OrchestraError`` if the catalog does not have the function, or if the input cannot be decoded.
-    ///   The code is `memoryExhausted` if the silo has no memory for the input now.
+    ///   The code is `memoryExhausted` if the silo has no memory for the run now.
     func begin(
         _ name: String, id: String, _ catalog: WorkflowCatalog, reservation: RunCache.Reservation? = nil
     ) throws(OrchestraError) -> (run: WorkflowRun, version: Int) {
         // The other requesters can change between replays, and the function must not see that.
         let caller = try Caller(encoded: origin.owner).changing { $0.otherRequesters = [] }.visiting(id)
+        // The run keeps the journaled steps until it has replayed them.
+        let inputBytes = steps.reduce(0) { $0 + ($1.input?.utf8.count ?? 0) }
+        if reservation?.grow(to: inputBytes / RunCache.bytesPerStep) == false { throw RunCache.fullError }
         // The function keeps its decoded input for as long as the run is cached.
         let loadedValues = BlobMemoryBudget.Account(
             in: catalog.blobs.memory, tenant: Tenant(owning: id), caller: caller)

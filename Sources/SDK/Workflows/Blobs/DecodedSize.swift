@@ -6,6 +6,14 @@ extension Payload {
     var decodedSize: Int { JSONMeasurement.decodedSize(ofText: text) }
 }
 
+extension StepCompletion {
+    /// The approximate size in memory of everything that a function can decode from this result, in bytes.
+    var decodedSize: Int {
+        let texts = [value?.text, privateValue, failure?.message] + (work?.functions.map(\.output) ?? [])
+        return texts.reduce(0) { $0 + JSONMeasurement.decodedSize(ofText: $1 ?? "") }
+    }
+}
+
 extension BlobMemoryBudget.Account {
     /// The size up to which a decoded value does not count, in bytes. The number of cached runs limits such values.
     private static let negligibleSize = 16 << 10

@@ -4,7 +4,8 @@ import Synchronization
 /// Limits the memory of each tenant's cached runs on one silo.
 ///
 /// A function keeps a Swift task for each step that it awaits, so the *size* of a run is the number of its pending
-/// steps. A step with a large input counts as several. When a tenant's runs exceed its limit, the cache evicts those
+/// steps. A step with a large input counts as several. The function can also keep every result and signal that it has
+/// received, so these add to the size in the same way. When a tenant's runs exceed its limit, the cache evicts those
 /// that have been idle for the longest time. Their workflows replay them when they are needed again.
 ///
 /// An active run cannot be evicted, or it might never get far enough to make progress. If a tenant's *large* active
@@ -13,9 +14,11 @@ import Synchronization
 final class RunCache: Sendable {
     /// The size up to which a run is never refused.
     static let smallRun = 8
-    /// The size of a step's input that counts as one more step, in bytes.
+    /// The size of inputs or results that counts as one more step, in bytes.
     static let bytesPerStep = 16 << 10
-    static let fullError = OrchestraError(.memoryExhausted, "The tenant's active workflows await too many steps.")
+    static let fullError = OrchestraError(.memoryExhausted, "The tenant's active workflows need too much memory.")
+    /// The maximum decoded size of the results that one run receives, in bytes, unless its tenant's limit is higher.
+    private static let maximumResultBytes = 1 << 30
 
     /// The room of one run. It starts as active, and is returned when it is closed or released.
     final class Reservation: Sendable {
@@ -24,8 +27,11 @@ final class RunCache: Sendable {
         private let limit: Int
         /// Whether the cache has evicted the run. It changes only under the cache's lock.
         fileprivate let isEvicted = Atomic(false)
+        /// The decoded size of the results that the run has received.
+        private let resultBytes = Atomic(0)
 
         private var id: ObjectIdentifier { ObjectIdentifier(self) }
+        private var sizeOfResults: Int { resultBytes.load(ordering: .relaxed) / RunCache.bytesPerStep }
 
         fileprivate init(in cache: RunCache, tenant: Tenant, limit: Int) {
             self.cache = cache
@@ -40,14 +46,40 @@ final class RunCache: Sendable {
         ///
         /// - Returns: `false` if the run must stop. The reservation is then closed.
         func grow(to size: Int) -> Bool {
-            let evicted = cache.withRuns(of: tenant) { $0.grow(id, to: size, limit: limit) }
+            let evicted = cache.withRuns(of: tenant) { $0.grow(id, to: size + sizeOfResults, limit: limit) }
             for run in evicted ?? [] { run.evict() }
             return evicted != nil
         }
 
-        /// Allows the cache to evict the run, and sets its size to that of the steps that it is waiting for.
+        /// Makes room for results that an active run is about to receive. They count until the run ends.
+        ///
+        /// - Parameter bytes: The decoded size of the results.
+        /// - Throws: ``OrchestraError`` if the run must stop. The code is `memoryExhausted` if it may fit later, and
+        ///   `tooLarge` if it never will.
+        func addResults(bytes: Int) throws(OrchestraError) {
+            let earlierSize = sizeOfResults
+            let totalBytes = resultBytes.add(bytes, ordering: .relaxed).newValue
+            guard totalBytes <= RunCache.maximumResultBytes || sizeOfResults <= limit else {
+                throw OrchestraError(
+                    .tooLarge,
+                    "The workflow's results and signals would need \(totalBytes) bytes of memory.",
+                    nextStep:
+                        "Raise quota.tenant.cached.steps, or split the work with continueAsNew or child workflows.")
+            }
+            let growth = sizeOfResults - earlierSize
+            guard growth > 0 else { return }
+            guard let evicted = cache.withRuns(of: tenant, { $0.grow(id, by: growth, limit: limit) }) else {
+                throw RunCache.fullError
+            }
+            for run in evicted { run.evict() }
+        }
+
+        /// Allows the cache to evict the run.
+        ///
+        /// - Parameter size: The size of the steps that the run is waiting for.
         func markIdle(_ run: WorkflowRun, size: Int) {
-            let evicted = cache.withRuns(of: tenant) { $0.markIdle(id, run: run, size: max(size, 1), limit: limit) }
+            let total = max(size, 1) + sizeOfResults
+            let evicted = cache.withRuns(of: tenant) { $0.markIdle(id, run: run, size: total, limit: limit) }
             for run in evicted { run.evict() }
         }
 
@@ -78,6 +110,8 @@ final class RunCache: Sendable {
         /// The total size of the active runs that are not small.
         private var largeActiveSize = 0
         private var nextOrder = 0
+        /// The latest run that has become idle although it fills the cache by itself.
+        private var oversized: ObjectIdentifier?
 
         /// Adds or changes an active run, or removes it if the size is `nil`.
         mutating func setActiveSize(_ size: Int?, of id: ObjectIdentifier) {
@@ -99,11 +133,23 @@ final class RunCache: Sendable {
             return removeIdleRuns(beyond: limit)
         }
 
+        /// Works like ``grow(_:to:limit:)``, but does not refuse a run that has already ended or stopped.
+        mutating func grow(_ id: ObjectIdentifier, by growth: Int, limit: Int) -> [WorkflowRun]? {
+            guard let old = activeSizes[id] else { return [] }
+            return grow(id, to: old + growth, limit: limit)
+        }
+
+        /// An eviction frees an eighth more than necessary, so that sorting is rare.
+        private static func sizeAfterEviction(limit: Int) -> Int { limit / 8 * 7 }
+
         private mutating func removeIdleRuns(beyond limit: Int) -> [WorkflowRun] {
-            guard totalSize > limit else { return [] }
-            // Evict an eighth more than necessary, so that sorting is rare.
+            // Small runs do not evict the oversized one, or it would replay its long history for every step.
+            let spared = largeActiveSize <= limit / 2 ? oversized : nil
+            let sparedSize = spared.flatMap { idle[$0]?.size } ?? 0
+            guard totalSize - sparedSize > limit else { return [] }
             var evicted: [WorkflowRun] = []
-            for (id, entry) in idle.sorted(by: { $0.value.order < $1.value.order }) where totalSize > limit / 8 * 7 {
+            for (id, entry) in idle.sorted(by: { $0.value.order < $1.value.order })
+            where id != spared && totalSize - sparedSize > Runs.sizeAfterEviction(limit: limit) {
                 remove(id)
                 entry.run.reservation?.isEvicted.store(true, ordering: .relaxed)
                 evicted.append(entry.run)
@@ -119,6 +165,7 @@ final class RunCache: Sendable {
             setActiveSize(nil, of: id)
             idle[id] = IdleRun(run: run, size: size, order: nextOrder)
             nextOrder += 1
+            if size > Runs.sizeAfterEviction(limit: limit) { oversized = id }
             totalSize += size
             return evicted
         }
@@ -130,6 +177,7 @@ final class RunCache: Sendable {
         }
 
         mutating func remove(_ id: ObjectIdentifier) {
+            if oversized == id { oversized = nil }
             setActiveSize(nil, of: id)
             totalSize -= idle.removeValue(forKey: id)?.size ?? 0
         }

@@ -78,12 +78,16 @@ final class RunMailbox: Sendable {
 
     /// The time at which the function has last received an event. A long replay takes time, but it is not blocked.
     var lastProgress: ContinuousClock.Instant { state.withLock { $0.lastEventAt } }
-    var isEvicted: Bool { state.withLock { $0.isEvicted } }
 
     // Each of these three methods returns `true` if the caller must give the run to a thread.
     func add(_ events: [HistoryEvent]) -> Bool { schedule { $0.events.append(contentsOf: events) } }
     func add(externalJob job: UnownedJob) -> Bool { schedule { $0.externalJobs.append(job) } }
-    func evict() -> Bool { schedule { $0.isEvicted = true } }
+    func evict() -> Bool {
+        schedule { state in
+            state.isEvicted = true
+            state.events = []
+        }
+    }
 
     private func schedule(_ change: (inout State) -> Void) -> Bool {
         state.withLock { state in

@@ -1,6 +1,7 @@
 import DequeModule
 import OrchestraCore
 import OrchestraGrains
+import Synchronization
 
 #if canImport(Darwin)
     import Darwin
@@ -27,6 +28,12 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
         var continuation: UnsafeContinuation<StepCompletion, any Error>
     }
 
+    /// The data that a run needs to begin. It has the workflow's input and its journaled steps, so it can be large.
+    private struct Start {
+        var body: WorkflowFunction.Body
+        var validator: ReplayValidator
+    }
+
     /// The number of consecutive errors that a function may catch without making progress.
     private static let maximumRejections = 100
 
@@ -38,11 +45,12 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     /// The threads that run the function. Without them, it runs on the thread of the turn.
     private let threads: WorkflowThreads?
     let watchdog: WorkflowWatchdog
+    /// The first thread that runs the function takes this value, unless an eviction has freed it before.
+    private let start: Mutex<Start?>
 
-    private var body: WorkflowFunction.Body?
     private var task: Task<Void, Never>?
     private var jobs: Deque<UnownedJob> = []
-    private(set) var validator: ReplayValidator
+    private(set) var validator = ReplayValidator(recorded: [], settledEvents: 0)
     private var quota = StepQuota()
     private var queryValues = QueryValues()
     private var searchAttributes = SearchAttributes()
@@ -78,6 +86,8 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
 
     /// Whether the grain has counted this run as slow. Only turns use this property.
     var isKnownToTakeLong = false
+    /// The reason why the ``RunCache`` has refused the run's events. Only turns use this property.
+    private var refusal: OrchestraError?
 
     /// Creates a run. The function starts with the first call of ``deliver(_:)``.
     ///
@@ -88,9 +98,8 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
         validator: ReplayValidator, seed: Int = 0, threads: WorkflowThreads?, watchdog: WorkflowWatchdog = .realTime,
         loadedValues: BlobMemoryBudget.Account? = nil, reservation: RunCache.Reservation? = nil
     ) {
-        self.body = body
+        start = Mutex(Start(body: body, validator: validator))
         self.environment = environment
-        self.validator = validator
         self.threads = threads
         self.watchdog = watchdog
         self.reservation = reservation
@@ -105,7 +114,16 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     // MARK: Called from a turn
 
     /// Queues history events for the function, which may continue immediately on another thread.
+    ///
+    /// If the ``RunCache`` has no room for them, the run is evicted, and ``settle(limit:bytes:)`` reports the reason.
     func deliver(_ events: [HistoryEvent]) {
+        guard refusal == nil else { return }
+        do {
+            try reservation?.addResults(bytes: events.reduce(0) { $0 + ($1.completion?.decodedSize ?? 0) })
+        } catch {
+            refusal = error
+            return evict()
+        }
         if mailbox.add(events) { threads?.add(self) }
     }
 
@@ -115,6 +133,10 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
     ///   - limit: The maximum number of steps to collect.
     ///   - bytes: The maximum total size of their inputs. The last step may exceed it.
     func settle(limit: Int, bytes: Int) async -> RunProgress {
+        if let refusal {
+            return RunProgress(
+                commands: [], hasMore: false, state: .suspended(refusal), hasThread: false, metadata: RunMetadata())
+        }
         if threads != nil {
             await mailbox.waitUntilIdle()
         } else if mailbox.isScheduled {
@@ -125,7 +147,11 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
 
     /// Stops the function and discards whatever it still does.
     func evict() {
-        guard !mailbox.hasEnded, mailbox.evict() else { return }
+        guard !mailbox.hasEnded else { return }
+        let needsThread = mailbox.evict()
+        // The wait for a thread can be long, and the workflow may queue another run in the meantime.
+        if start.withLock({ $0.take() }) != nil { releaseMemory() }
+        guard needsThread else { return }
         guard let threads else { return drain() }
         // Without a tenant, turns share the pool, and must not wait for the many evictions after a handoff.
         if reservation == nil { threads.add(self) } else { threads.add(evicted: self) }
@@ -158,8 +184,9 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
         pthread_setspecific(WorkflowRun.currentRun, Unmanaged.passUnretained(self).toOpaque())
         defer { pthread_setspecific(WorkflowRun.currentRun, outer) }
         // A run that was evicted while it waited for a thread never starts.
-        if let body = body.take(), !mailbox.isEvicted {
-            task = Task(executorPreference: self) {
+        if let start = start.withLock({ $0.take() }) {
+            validator = start.validator
+            task = Task(executorPreference: self) { [body = start.body] in
                 do {
                     self.result = .success(try await body(WorkflowContext(run: self)))
                 } catch {
@@ -371,7 +398,7 @@ final class WorkflowRun: TaskExecutor, @unchecked Sendable {
                 var command = command
                 command.request.after = validator.eventCount
                 quota.add(command.request)
-                // A run with few steps is never refused, whatever their size.
+                // A run with few steps is never refused for the size of their inputs.
                 let needed = waiters.count < RunCache.smallRun ? waiters.count + 1 : pendingSize + size
                 if reservation?.grow(to: needed) == false {
                     return continuation.resume(throwing: suspend(for: RunCache.fullError))

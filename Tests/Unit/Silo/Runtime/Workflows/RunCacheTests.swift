@@ -120,6 +120,35 @@ import Testing
         #expect(try desk.tasks.count == 11 * 40)
     }
 
+    @Test(arguments: [("x", 650_000), ("[", 10_000)])
+    func theResultsThatARunHasReceivedCount(character: String, count: Int) async throws {
+        let desk = try makeBench()
+        let ids = (0..<10).map { "~results-\(count)~\($0)" }
+        try await desk.serve { desk in
+            for id in ids {
+                try await start(id, width: 2, on: desk)
+                try desk.answer("\(id)/0", String(repeating: character, count: count))
+                try await desk.bench.idle()
+            }
+            try await eventually("at most two runs remain") { ids.reduce(0) { $0 + counts(of: $1).tasks } <= 2 }
+            for id in ids { try desk.answer("\(id)/1", "x") }
+            #expect(try await finish(ids, on: desk).allSatisfy { $0.output == "2" })
+        }
+    }
+
+    @Test func smallRunsDoNotEvictARunThatFillsTheCache() async throws {
+        try await makeBench().serve { desk in
+            try await start("~long~w", width: 6, on: desk)
+            for step in 0..<6 {
+                try desk.answer("~long~w/\(step)", String(repeating: "[", count: 30_000))
+                try await desk.bench.idle()
+                try await start("~long~small-\(step)", width: 1, on: desk)
+            }
+            #expect(try await finish(["~long~w"], on: desk).map(\.output) == ["6"])
+        }
+        #expect(counts(of: "~long~w").runs == 1)
+    }
+
     @Test func aLargeInputCountsAsManySteps() async throws {
         let desk = try makeBench()
         let ids = (0..<10).map { "~heavy~\($0)" }

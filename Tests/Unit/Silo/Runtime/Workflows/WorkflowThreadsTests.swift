@@ -43,6 +43,28 @@ import Testing
         #expect(try await concurrency(ofFunctions: count, on: threads) { usleep(1_500_000) } <= Self.regularThreads + 2)
     }
 
+    @Test func aRunThatIsEvictedBeforeItStartsNeedsNoThreadToBeFreed() async throws {
+        let threads = WorkflowThreads(maximumReplacedCount: 0)
+        let blockedCount = Locked(0)
+        let gate = DispatchSemaphore(value: 0)
+        async let blockers = concurrency(ofFunctions: Self.regularThreads, on: threads) {
+            blockedCount.use { $0 += 1 }
+            gate.wait()
+        }
+        try await eventually("all threads are blocked") { blockedCount.value == Self.regularThreads }
+        var input = Locked("a large input")
+        let run = WorkflowRun(
+            { [input] _ in Payload(text: input.value, isJSON: false) },
+            environment: WorkflowEnvironment(id: "w", logger: WorkflowEnvironment.silence), startedAt: .now,
+            validator: ReplayValidator(recorded: [], settledEvents: 0), threads: threads)
+        run.deliver([])
+        run.evict()
+        let isFreed = isKnownUniquelyReferenced(&input)
+        #expect(isFreed)
+        for _ in 0..<Self.regularThreads { gate.signal() }
+        _ = try await blockers
+    }
+
     @Test func anEvictedRunIsFreedBeforeTheQueuedRunsStart() async throws {
         let threads = WorkflowThreads(maximumReplacedCount: 0)
         let started = Locked(0)
