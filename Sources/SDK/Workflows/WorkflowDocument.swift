@@ -17,7 +17,8 @@ struct WorkflowDocument {
     /// The included steps, in journal order.
     private var steps: [StepRequest] = []
     private var ends: [String: StepCompletion] = [:]
-    private var outputs: Set<String> = []
+    /// The sizes of the outputs that are not included, by step.
+    private var omittedOutputSizes: [String: Int] = [:]
 
     /// Creates a document from a workflow's state and its encoded journal.
     init(snapshot: WorkflowSnapshot, state: WorkflowState, journal elements: [Bytes]) {
@@ -37,12 +38,19 @@ struct WorkflowDocument {
             }
             // Skip an unreadable entry, so that operators can still inspect the rest of the workflow.
             guard let entry = try? JournalEntry(json: element) else { continue }
-            if let step = entry.step { steps.append(step) }
-            guard let completion = entry.completion else { continue }
-            let step = completion.step
-            ends[step] = completion
+            // A journal can have a hundred megabytes, so only the parts that the document shows are kept.
+            if var step = entry.step {
+                if waiting[step.name]?.kind != .approval { step.input = nil }
+                steps.append(step)
+            }
+            guard var completion = entry.completion else { continue }
+            completion.privateValue = nil
             remainingBytes -= completion.size
-            if remainingBytes >= 0 { outputs.insert(step) }
+            if remainingBytes < 0, completion.value != nil {
+                omittedOutputSizes[completion.step] = completion.size
+                completion.outcome = .success(.empty)
+            }
+            ends[completion.step] = completion
         }
         steps.reverse()
     }
@@ -80,12 +88,10 @@ struct WorkflowDocument {
             error: end?.failure?.message ?? waiting?.lastFailure, progress: waiting?.progress, model: end?.work?.model)
         if waiting?.isHeldBack == true { step.progress = "The tenant has too many tasks in flight." }
         if request.kind.isTask { step.task = request.taskKind.rawValue }
-        if let value = end?.value {
-            if outputs.contains(request.name) {
-                step.output = value.json
-            } else {
-                step.outputBytes = value.text.utf8.count
-            }
+        if let size = omittedOutputSizes[request.name] {
+            step.outputBytes = size
+        } else if let value = end?.value {
+            step.output = value.json
         }
         // A failed step without a worker's report may have timed out before any child started.
         let hasSucceededInChild = end?.value != nil && request.mayHaveChild(after: end)
