@@ -32,6 +32,9 @@ extension Turn {
     /// The error for a request that would add to this grain, if its tenant has reached its quota.
     package var quotaRefusal: OrchestraError? { calls?.quota.refusals[key] }
 
+    /// Whether this grain's tenant uses more than twice its storage quota.
+    package var hasExhaustedQuota: Bool { calls?.quota.exhausted.contains(Tenant(owning: key)) == true }
+
     /// The reason why this tenant's workflows must not take further steps, if there is one.
     package var quotaSuspension: String? {
         guard let suspensions = calls?.quota.suspensions, !suspensions.isEmpty else { return nil }

@@ -35,6 +35,8 @@ struct TaskAttempts {
     private static let maximumProgressBytes = 256 << 10
     /// The maximum number of pending steps with which the leases of workers are stored.
     private static let maximumLeases = 1_000
+    /// The size up to which a result is stored even if its tenant uses twice its quota, in bytes.
+    private static let smallResultSize = 16 << 10
 
     /// The effect of a worker's result on its step.
     enum Verdict {
@@ -108,6 +110,16 @@ struct TaskAttempts {
         let work = StepCompletion.Work(result, of: step)
         var completion = StepCompletion(step.name, at: turn.now, outcome, work: work)
         completion.privateValue = result.privateOutput
+        // A suspension does not stop the tasks that are already queued, and their results could fill the silo.
+        if turn.hasExhaustedQuota, completion.decodedSize > TaskAttempts.smallResultSize {
+            let error = OrchestraError(
+                step.kind.failureCode,
+                "The step has run, but its result was not stored because the tenant uses twice its storage quota. "
+                    + "Delete data, or ask an operator to raise quota.tenant.bytes.",
+                causeCode: OrchestraError.Code.quotaExceeded.rawValue)
+            completion = StepCompletion(step.name, at: turn.now, .failure(error), work: work)
+            completion.work?.functions = []
+        }
         return .completes(completion)
     }
 
