@@ -93,6 +93,11 @@ public struct CaseResult: Codable, Sendable, Hashable {
         result.id = short(id, 1_000)
         result.input = short(input, 2_000)
         result.judgment = judgment.map { short($0, 1_000) }
+        result.error = error.map { short($0, 2_000) }
+        for (index, effect) in effects.enumerated() {
+            result.effects[index].action = short(effect.action, 300)
+            result.effects[index].subject = short(effect.subject, 1_000)
+        }
         for side in [\CaseResult.recorded, \.candidate] {
             result[keyPath: side].answer = self[keyPath: side].answer.map { short($0, 4_000) }
             result[keyPath: side].toolCalls = self[keyPath: side].toolCalls.map { call in
@@ -135,28 +140,23 @@ public struct EffectChange: Codable, Sendable, Hashable {
     static func between(
         _ recorded: [EvaluationCase.Call], _ proposed: [EvaluationCase.Call], isComplete: Bool
     ) -> [EffectChange] {
-        func isSame(_ left: Effect, _ right: Effect) -> Bool {
-            (left.action, left.subject) == (right.action, right.subject)
-        }
         /// Returns one effect for each action and subject, because Orchestra applies only the first.
-        func effects(_ calls: [EvaluationCase.Call]) -> [Effect] {
-            calls.compactMap(\.effect).reduce(into: []) { all, effect in
-                if !all.contains(where: { isSame($0, effect) }) { all.append(effect) }
-            }
+        func effects(_ calls: [EvaluationCase.Call], except known: Set<Effect.Identity>) -> [Effect] {
+            var seen = known
+            return calls.compactMap(\.effect).filter { seen.insert($0.identity).inserted }
         }
-        let repeated = effects(proposed.filter(\.mayHaveTakenEffect))
-        var missing = effects(recorded.filter(\.mayHaveTakenEffect)).filter { old in
-            !repeated.contains { isSame($0, old) }
-        }
+        let repeated = Set(proposed.filter(\.mayHaveTakenEffect).compactMap(\.effect?.identity))
+        let earlier = effects(recorded.filter(\.mayHaveTakenEffect), except: repeated)
+        var missing = Dictionary(earlier.map { ($0.identity, $0) }) { first, _ in first }
         var changes: [EffectChange] = []
-        for new in effects(proposed.filter { $0.result == nil })
-        where !repeated.contains(where: { isSame($0, new) }) {
-            let old = missing.firstIndex { isSame($0, new) }.map { missing.remove(at: $0) }
+        for new in effects(proposed.filter { $0.result == nil }, except: repeated) {
+            let old = missing.removeValue(forKey: new.identity)
             changes.append(
                 EffectChange(old == nil ? .added : .changed, new, amount: new.amount.adding(old?.amount?.negated)))
         }
         guard isComplete else { return changes }
-        return changes + missing.map { EffectChange(.removed, $0, amount: $0.amount?.negated) }
+        let removed = earlier.filter { missing[$0.identity] != nil }
+        return changes + removed.map { EffectChange(.removed, $0, amount: $0.amount?.negated) }
     }
 }
 
@@ -164,6 +164,16 @@ extension EffectChange {
     private init(_ kind: Kind, _ effect: Effect, amount: Money?) {
         self.init(kind: kind, action: effect.action, subject: effect.subject, amount: amount)
     }
+}
+
+extension Effect {
+    /// The parts of an effect by which Orchestra deduplicates it.
+    fileprivate struct Identity: Hashable {
+        var action: String
+        var subject: String
+    }
+
+    fileprivate var identity: Identity { Identity(action: action, subject: subject) }
 }
 
 extension Money? {

@@ -31,6 +31,8 @@ public struct Evaluation: Workflow, DerivedWorkflow, AdministrativeWorkflow {
     static let maximumCaseLength = 2_048
     /// The maximum size of the instructions and of the rubric, in bytes of JSON. The task of every case has a copy.
     static let maximumPromptSize = 128 << 10
+    /// The maximum size in memory of the results of all cases, in bytes.
+    static let maximumReportSize = 96 << 20
     /// The maximum number of characters in the name of a model.
     package static let maximumModelLength = 200
 
@@ -88,11 +90,11 @@ public struct Evaluation: Workflow, DerivedWorkflow, AdministrativeWorkflow {
         try context.setSearchAttribute(agent, for: ConversationOverview.agentAttribute)
         let sources = try await select(context)
         let progress = ProgressCounter(total: sources.count, context)
-        try progress.publish(adding: 0)
+        try progress.publish()
         let results = try await context.map(sources, concurrency: concurrency ?? 8) { index, source in
-            let result = try await evaluate(source, step: "case \(index + 1)", context)
-            try progress.publish(adding: 1)
-            return result.shortened
+            let result = try await evaluate(source, step: "case \(index + 1)", context).shortened
+            try progress.add(result)
+            return result
         }
         let report = EvaluationReport(agent: agent, cases: results)
         context.setCustomStatus(report.headline)
@@ -160,10 +162,11 @@ public struct Evaluation: Workflow, DerivedWorkflow, AdministrativeWorkflow {
     }
 }
 
-/// Publishes the number of cases that are done. Only one thread runs a workflow at a time, so the count is
-/// deterministic.
+/// Publishes the number of cases that are done, and limits the size of their results. Only one thread runs a workflow
+/// at a time, so the counts are deterministic.
 private final class ProgressCounter: Sendable {
-    private let completed = Mutex(0)
+    private let completed = Atomic(0)
+    private let reportSize = Atomic(0)
     private let total: Int
     private let context: WorkflowContext
 
@@ -172,11 +175,22 @@ private final class ProgressCounter: Sendable {
         self.context = context
     }
 
-    func publish(adding cases: Int) throws(OrchestraError) {
-        let count = completed.withLock { count in
-            count += cases
-            return count
+    /// Counts the result of a case.
+    ///
+    /// - Throws: ``OrchestraError`` with `tooLarge` if the report would exceed its limit.
+    func add(_ result: CaseResult) throws(OrchestraError) {
+        let count = completed.add(1, ordering: .relaxed).newValue
+        let size = try MessageCoding.encode(result).withUnsafeBytes(JSONMeasurement.decodedSize(of:))
+        guard reportSize.add(size, ordering: .relaxed).newValue <= Evaluation.maximumReportSize else {
+            throw OrchestraError(
+                .tooLarge, "The report needs more than \(Evaluation.maximumReportSize) bytes after \(count) cases.",
+                nextStep: "Evaluate fewer cases at a time.")
         }
+        try publish()
+    }
+
+    func publish() throws(OrchestraError) {
+        let count = completed.load(ordering: .relaxed)
         try context.setQueryValue(Evaluation.Progress(completed: count, total: total), for: "progress")
         context.setCustomStatus("\(count) of \(total) cases")
     }

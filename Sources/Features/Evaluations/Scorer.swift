@@ -53,6 +53,8 @@ public struct Scorer: AnyActivity {
 /// The activity in which a model rates the result of a case.
 struct Judge: Codable, Sendable {
     static let scoreName = "judge"
+    /// The number of bytes of a response in which the verdict is searched.
+    private static let maximumResponseSize = 256 << 10
 
     struct Verdict: Codable, Sendable {
         var reason: String
@@ -81,7 +83,7 @@ struct Judge: Codable, Sendable {
             messages: [.system(instructions), .user(try MessageCoding.text(judge.result))],
             settings: ExecutionSettings(model: judge.model))
         let kernel = context.kernel.restrictingModels().charging(judge.budget).charging(judge.agentBudget)
-        let text = try await kernel.complete(request).message.content
+        let text = try await kernel.complete(request).message.content.truncated(toBytes: maximumResponseSize)
         // Models often wrap JSON in a code block or in a sentence.
         let object = String(text.drop { $0 != "{" }.reversed().drop { $0 != "}" }.reversed())
         guard let verdict = try? MessageCoding.decode(Verdict.self, from: Bytes(object.utf8)),

@@ -24,6 +24,19 @@ import Testing
         #expect(try #require(result.recorded.toolCalls.first).name.count < 400)
     }
 
+    @Test func theReportShortensErrorsAndEffects() async throws {
+        let long = String(repeating: "a", count: 50_000)
+        let model = ScriptedModel(answering: { $0.input == "hello" ? .assistant("Hi.") : .calling(long, "{}") })
+        var call = EvaluationCase.Call("unknown", arguments: .null, result: "Done.")
+        call.effect = try JSONValue.object(["action": .string(long), "subject": .string(long)]).decoded(as: Effect.self)
+        let cases = ["hello", "repeat"].map { EvaluationCase(agent: "desk", input: $0, toolCalls: [call]) }
+        let client = try await Shop.cluster(model: model).client
+        let report = try await client.evaluate(Evaluation(agent: "desk", cases: cases)).result()
+        #expect(report.cases.map(\.effects.count) == [1, 0])
+        #expect(report.cases.map(\.outcome) == [.changed, .failed])
+        #expect(try MessageCoding.encode(report).count < 20_000)
+    }
+
     @Test func toolCallsWithTooManyValuesEndTheirCase() async throws {
         let arguments = "[" + String(repeating: "0,", count: 10_000) + "0]"
         let model = ScriptedModel(answering: { request in

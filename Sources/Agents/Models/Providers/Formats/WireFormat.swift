@@ -116,6 +116,8 @@ struct DecodedResponse {
     static let tooManyToolCalls = bad("The response has more than \(maximumToolCalls) tool calls.")
     /// The maximum number of JSON values in the arguments of a response's tool calls.
     private static let maximumArgumentValues = 50_000
+    /// The length in bytes to which the name of a called tool is cut. No tool has such a name, and errors repeat it.
+    private static let maximumToolNameLength = 1_000
 
     /// The known finish reasons of all providers, in lowercase. Any other reason is an error.
     private static let finishReasons: [ChatResponse.FinishReason: Set<String>] = [
@@ -155,8 +157,9 @@ struct DecodedResponse {
         let parts = (reasoning.isEmpty ? [] : [ContentPart.reasoning(reasoning)]) + MessageContent(text).parts
         var message = ChatMessage(.assistant, parts: parts, toolCalls: toolCalls)
         message.providerData = providerData
-        for index in toolCalls.indices where toolCalls[index].id.isEmpty {
-            message.toolCalls[index].id = "call_\(index)"
+        for (index, call) in toolCalls.enumerated() {
+            if call.id.isEmpty { message.toolCalls[index].id = "call_\(index)" }
+            message.toolCalls[index].name = call.name.truncated(toBytes: DecodedResponse.maximumToolNameLength)
         }
         if known == .stop {
             if message.isBlank { throw DecodedResponse.bad("The response has neither text nor a tool call.") }
