@@ -80,10 +80,15 @@ extension RecordedRun {
         self = try MessageCoding.decode(RecordedRun.self, from: Bytes(data))
     }
 
-    fileprivate mutating func add(_ history: WorkflowHistory, isRoot: Bool, _ cluster: OrchestraClient)
-        async throws(OrchestraError)
-    {
+    /// Adds a workflow and its descendants.
+    ///
+    /// - Parameter visited: The ids of the workflows that have been added.
+    fileprivate mutating func add(
+        _ history: WorkflowHistory, visited: inout Set<String>, _ cluster: OrchestraClient
+    ) async throws(OrchestraError) {
         let id = history.snapshot.workflowID
+        let isRoot = visited.isEmpty
+        visited.insert(id)
         let blobs = cluster.blobs(of: id)
         let transcript = try await cluster.recordedTranscript(of: id)
         try await cluster.blobAccount?.reserve(transcript.parsedArgumentsSize * RecordedRun.argumentCopies)
@@ -110,7 +115,7 @@ extension RecordedRun {
             default: break
             }
         }
-        add(transcript)
+        try await add(transcript, cluster)
         if isRoot, isConversation, !history.snapshot.isFinished, history.steps.first?.request.adoptsCaller ?? true {
             messages = transcript.inputs
             output = transcript.lastAnswer
@@ -124,11 +129,11 @@ extension RecordedRun {
         }
         // A long-running conversation has forgotten the steps of its earlier turns, but its transcript names members.
         for child in Set(history.steps.compactMap(\.child) + transcript.members.map(\.workflowID)).sorted()
-        where child != id {
+        where !visited.contains(child) {
             do throws(OrchestraError) {
                 let lineage = try await cluster.grain(WorkflowGrain.self, key: child).query(GetLineage()).value
                 guard lineage == .child else { continue }
-                try await add(cluster.history(of: child), isRoot: false, cluster)
+                try await add(cluster.history(of: child), visited: &visited, cluster)
             } catch {
                 // A step that has failed or is pending may have no child workflow, and a child may have expired.
                 guard error.code == .notFound else { throw error }
@@ -136,9 +141,12 @@ extension RecordedRun {
         }
     }
 
-    private mutating func add(_ transcript: RecordedTranscript) {
+    private mutating func add(_ transcript: RecordedTranscript, _ cluster: OrchestraClient) async throws(OrchestraError)
+    {
         for (messages, response) in transcript.responses {
             let (input, round) = Response.position(after: messages)
+            // Every further round of a turn has another copy of the input.
+            if round > 0 { try await cluster.blobAccount?.reserve(input.utf8.count) }
             responses.append(Response(input: input, round: round, message: response))
         }
         toolCalls += transcript.toolCalls
@@ -167,7 +175,8 @@ extension OrchestraClient {
             workflow: snapshot.workflow, error: snapshot.status == .failed ? snapshot.error : nil,
             input: Payload(text: try await blobs.resolve(history.input.text), isJSON: history.input.isJSON))
         if let output = snapshot.output { run.output = try await blobs.resolve(output) }
-        try await run.add(history, isRoot: true, self)
+        var visited: Set<String> = []
+        try await run.add(history, visited: &visited, self)
         return run
     }
 }
