@@ -6,7 +6,8 @@
 struct AdaptiveLimit: Sendable {
     private static let quietPeriod = Duration.seconds(10)
 
-    private let maximum: Int
+    /// The configured limit.
+    let maximum: Int
     private var limit: Double
     private var lastRejection: ContinuousClock.Instant?
     /// The number of decreases so far. A task remembers the generation in which it started.

@@ -118,9 +118,10 @@ package struct TaskBoard: Sendable {
 
         init(limit: AdaptiveLimit) { self.limit = limit }
 
-        /// The number of slots that one tenant can occupy. The others keep its long tasks from stopping all other
-        /// tenants.
-        private var tenantLimit: Int { limit.current < 4 ? limit.current : limit.current - max(limit.current / 8, 1) }
+        /// The number of slots that keep one tenant's long tasks from stopping all other tenants.
+        private var reservedSlots: Int { max(limit.current / 8, 1) }
+        /// The number of slots that one tenant can occupy.
+        private var tenantLimit: Int { limit.current < 4 ? limit.current : limit.current - reservedSlots }
 
         /// Removes the next ticket whose tenant is admitted and has not reached its limit.
         fileprivate mutating func popFirst(where isAdmitted: (Tenant) -> Bool) -> Ticket? {
@@ -139,7 +140,12 @@ package struct TaskBoard: Sendable {
         }
 
         fileprivate var hasFreeSlot: Bool {
-            active < limit.current && active + writing < limit.current * TaskBoard.maximumUnwritten
+            let unwrittenLimit = limit.current * TaskBoard.maximumUnwritten
+            guard active >= limit.current else { return active + writing < unwrittenLimit }
+            guard active < limit.maximum else { return false }
+            // A rate limit has lowered the limit. The running tasks of one tenant must not take the reserved slots.
+            let others = active - (activeByTenant.values.max() ?? 0)
+            return others < reservedSlots && others + writing < unwrittenLimit
         }
     }
 

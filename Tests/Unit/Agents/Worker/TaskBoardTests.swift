@@ -39,6 +39,22 @@ struct TaskBoardTests {
         return AgentTask(taskId: "w/0", workflowId: "w", agent: agent, input: "", createdAt: now, deadline: now)
     }
 
+    @Test(arguments: [(2, 1), (48, 3)])
+    func aRateLimitDoesNotRemoveTheSlotsOfOtherTenants(busyCount: Int64, otherCount: Int) throws {
+        var board = TaskBoard(limits: .init(tenantStarts: 64), agents: ["agent": 64])
+        board.assign([Self.place])
+        func start(_ offsets: Range<Int64>, for workflow: String) -> [TaskBoard.Ticket] {
+            var task = task("agent")
+            task.workflowId = workflow
+            for offset in offsets { board.add(record(offset), task: task) }
+            return offsets.compactMap { _ in board.dequeue(for: "agent") }
+        }
+        let limited = try #require(start(0..<busyCount, for: "~busy~w").first)
+        board.recordRateLimit(of: limited, at: .now)
+        #expect(start(100..<110, for: "~busy~w").isEmpty)
+        #expect(start(110..<120, for: "~acme~w").map(\.tenant.name) == Array(repeating: "acme", count: otherCount))
+    }
+
     @Test(arguments: [(3, 3), (4, 3), (64, 56)])
     func aTenantLeavesSlotsToOthers(slots: Int, share: Int) throws {
         var board = TaskBoard(limits: .init(tenantStarts: slots), agents: ["agent": slots])
