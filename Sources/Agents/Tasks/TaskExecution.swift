@@ -313,6 +313,7 @@ package struct AgentFailure {
             message = "\(error)"
             isRetriable = true
         }
-        message = String(Secrets.shared.redacting(message).prefix(2000))
+        // An error can quote a whole input. The first cut is generous, so that the second removes any split secret.
+        message = String(Secrets.shared.redacting(message.truncated(toBytes: 64 << 10)).prefix(2000))
     }
 }
