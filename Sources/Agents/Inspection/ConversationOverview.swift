@@ -20,7 +20,7 @@ package struct ConversationOverview: Codable, Sendable {
 
     mutating func begin(with message: String) {
         if turns == 0 { firstMessage = message.truncated(toBytes: 200) }
-        turns += 1
+        if turns < .max { turns += 1 }
     }
 }
 
