@@ -1,6 +1,7 @@
 import OrchestraCore
 import OrchestraGrains
 import OrchestraModels
+import Synchronization
 
 /// Follows the child workflows in which the members of a team answer, and reports their events.
 ///
@@ -9,6 +10,9 @@ import OrchestraModels
 final class MemberListeners {
     /// The time to wait for the remaining events of a member that has ended. Its workflow may have been deleted.
     private static let drainTimeout = Duration.seconds(5)
+    /// The room for the listeners of all tenants in this process. One stream can start a listener for every member of a
+    /// team, so the limits on streams do not bound them.
+    private static let capacity = Mutex(Capacity(maximumCount: 4_096))
 
     private let parent: ConversationListener
     private let emit: @Sendable (ConversationEvent) async -> Void
@@ -33,9 +37,13 @@ final class MemberListeners {
         guard let member = entry.asMember else { return }
         switch member.stage {
         case .started(let firstEntry) where !skipped.contains(member.workflowID):
+            // Without a listener, the member's message still arrives when it is complete.
+            let holder = parent.workflow.id.capacityHolder
+            guard holder == nil || MemberListeners.capacity.withLock({ $0.acquire(for: holder) }) else { return }
             // The listener has its own task, because it continues after this call returns.
             let threads = TenantExecutor.ifNeeded(for: Tenant(owning: member.workflowID))
             running[member.workflowID] = Task(executorPreference: threads) { [parent, emit] in
+                defer { if holder != nil { MemberListeners.capacity.withLock { $0.release(for: holder) } } }
                 // The member's message is in the team's transcript, so a failure here loses only its tokens.
                 let listener = try? await parent.listener(ofMember: member.workflowID) { event in
                     if let event = member.forwarding(event) { await emit(event) }
