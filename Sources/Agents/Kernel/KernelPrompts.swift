@@ -21,7 +21,7 @@ extension Kernel {
     }
 
     func render(_ prompt: PromptFunction, _ arguments: KernelArguments) async throws -> String {
-        try await prompt.template.render(arguments, functions: callFromTemplate)
+        try await prompt.template.render(arguments, memory: taskMemory, functions: callFromTemplate)
     }
 
     /// Runs a call such as `{{plugin.function 'a' b=$c}}`. The function receives the prompt's arguments, overridden by

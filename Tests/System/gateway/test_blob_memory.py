@@ -161,6 +161,11 @@ class TestBlobMemory(ChannelCase):
             self.open_response(mallory, f"/v1/blobs/{self.upload(mallory, size)}")
         assert mallory.send("GET", f"/v1/workflows/{id}/fixture")[0] == 503
 
+    def test_a_prompt_counts_with_its_escapes_before_it_is_rendered(self):
+        mallory = self.user("mallory")
+        workflow = mallory.finish(mallory.start("summarize", "'" * 30_000_000))
+        assert workflow["status"] == "failed" and "rendered prompt" in str(workflow)
+
     def test_the_result_of_a_streamed_mcp_call_counts_until_it_is_read(self):
         mallory = self.user("mallory")
         call = {"name": "Inflate", "arguments": {"text": "a" * 1_000, "times": 100}}

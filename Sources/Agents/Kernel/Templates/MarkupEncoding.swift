@@ -11,6 +11,11 @@ enum MarkupEncoding {
         return String(decoding: bytes, as: UTF8.self)
     }
 
+    /// Returns the size of the text that ``encode(_:)`` returns, in bytes.
+    static func encodedSize(of text: String) -> Int {
+        text.utf8.reduce(0) { $0 + (entity(of: $1)?.utf8.count ?? 1) }
+    }
+
     /// Reverses ``encode(_:)``. It decodes the five named XML entities and numeric entities, and leaves other text
     /// unchanged.
     static func decode(_ text: some StringProtocol) -> String {

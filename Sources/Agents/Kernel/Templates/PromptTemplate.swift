@@ -1,4 +1,5 @@
 import OrchestraCore
+import OrchestraModels
 
 /// A prompt template in Semantic Kernel's template language: `{{$name}}`, `{{'literal'}}` and
 /// `{{plugin.function $value name='value'}}`.
@@ -27,6 +28,13 @@ public struct PromptTemplate: Sendable {
 
     /// Calls the function that a template names and returns its output as text.
     typealias FunctionCaller = (TemplateCall, KernelArguments) async throws(KernelError) -> String
+
+    /// The maximum size of a rendered prompt, in bytes.
+    private static let maximumRenderedSize = 128 << 20
+    /// The part of a rendered prompt that does not count against a worker's memory, in bytes.
+    private static let uncountedSize = 32 << 10
+    /// The number of copies of a rendered prompt that exist while its markup is parsed.
+    private static let copies = 4
 
     let blocks: [TemplateBlock]
     let trust: Trust
@@ -67,22 +75,43 @@ public struct PromptTemplate: Sendable {
     ///
     /// - Parameters:
     ///   - arguments: The values of the variables.
+    ///   - memory: The memory against which the prompt counts before it grows. The default counts nothing.
     ///   - functions: A closure that runs each `{{plugin.function …}}` block, in order.
-    func render(_ arguments: KernelArguments, functions: FunctionCaller) async throws(KernelError) -> String {
+    func render(
+        _ arguments: KernelArguments, memory: (any TaskMemory)? = nil, functions: FunctionCaller
+    ) async throws(KernelError) -> String {
         var prompt = ""
+        func insert(_ text: String, isTrusted: Bool) async throws(KernelError) {
+            let size = isTrusted ? text.utf8.count : MarkupEncoding.encodedSize(of: text)
+            try await PromptTemplate.reserve(prompt.utf8.count + size, in: memory)
+            prompt += size == text.utf8.count ? text : MarkupEncoding.encode(text)
+        }
         for block in blocks {
             switch block {
             case .text(let text), .literal(let text):
                 prompt += text
             case .variable(let name):
-                let text = arguments[name]?.text ?? ""
-                prompt += isTrusted(variable: name) ? text : MarkupEncoding.encode(text)
+                try await insert(arguments[name]?.text ?? "", isTrusted: isTrusted(variable: name))
             case .call(let call):
-                let text = try await functions(call, arguments)
-                prompt += trust.everything ? text : MarkupEncoding.encode(text)
+                try await insert(functions(call, arguments), isTrusted: trust.everything)
             }
         }
         return prompt
+    }
+
+    /// Makes room for a rendered prompt. Escapes and repeated variables can make it many times larger than its input.
+    private static func reserve(_ size: Int, in memory: (any TaskMemory)?) async throws(KernelError) {
+        guard size <= maximumRenderedSize else {
+            throw KernelError(
+                .badArgument, "The rendered prompt would have \(size) bytes, and the limit is \(maximumRenderedSize).",
+                nextStep: "Pass a shorter input.")
+        }
+        do {
+            try await memory?.grow(to: (size - uncountedSize) * copies)
+        } catch {
+            throw KernelError(
+                ModelError(.overloaded, "The prompt was not rendered: \(error)", cause: error, isRetriable: true))
+        }
     }
 
     private func isTrusted(variable name: String) -> Bool {
