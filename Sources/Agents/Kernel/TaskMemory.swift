@@ -14,7 +14,7 @@ extension TaskMemory {
     ///
     /// - Parameter timeout: The maximum time to wait. Tasks that wait for each other's memory give up after it.
     /// - Returns: Whether the share has that size.
-    func waitToGrow(to total: Int, timeout: Duration) async throws -> Bool {
+    package func waitToGrow(to total: Int, timeout: Duration) async throws -> Bool {
         let deadline = ContinuousClock.now + timeout
         var backoff = Backoff(minimum: .milliseconds(50), maximum: .seconds(2))
         while try !growIfAvailable(to: total) {

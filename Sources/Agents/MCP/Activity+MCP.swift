@@ -1,5 +1,6 @@
 public import OrchestraCore
 import OrchestraGrains
+import OrchestraKernel
 public import OrchestraWorkflows
 
 extension Activity {
@@ -35,7 +36,7 @@ extension Activity {
             }
             let result = try await servers.named(server).result(
                 of: tool, arguments, idempotencyKey: context.idempotencyKey,
-                timeout: context.deadline - .now)
+                timeout: context.deadline - .now, memory: context.kernel.taskMemory)
             return try Self.output(from: result)
         }
     }

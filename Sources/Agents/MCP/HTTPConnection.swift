@@ -103,19 +103,48 @@ final class HTTPConnection: MCPConnection {
         // A call may have side effects, and the HTTP client can resend a request on a reused connection.
         request.needsNewConnection = true
         request.allowsInternalAddresses = allowsInternalAddresses
+        let deadline = ContinuousClock.now + time
+        let response: HTTPStream
         do {
-            let response = try await http.send(request)
-            return (response.head, response.body)
+            response = try await http.stream(request, bufferSize: MCPMessage.uncountedResponseSize)
         } catch {
-            if error.kind == .forbidden {
-                throw OrchestraError(
-                    .badConfiguration, "The request to the MCP server at \(name) was blocked: \(error.message)",
-                    nextStep: "If you trust the host, add it to agent.internal.hosts.")
-            }
-            throw OrchestraError(
-                error.kind == .connect ? .unavailable : .outcomeUnknown,
-                "The MCP server at \(name) did not respond: \(error.message)", cause: error)
+            throw failure(error)
         }
+        return (response.head, try await read(response.body, for: message, until: deadline))
+    }
+
+    /// Collects a response's body. The transfer pauses while the worker has no memory for it.
+    private func read(
+        _ stream: HTTPBody, for message: MCPMessage, until deadline: ContinuousClock.Instant
+    ) async throws(OrchestraError) -> [UInt8] {
+        var body: [UInt8] = []
+        var chunks = stream.makeAsyncIterator()
+        while true {
+            do throws(HTTPError) {
+                guard let chunk = try await chunks.next() else { break }
+                body += chunk
+                guard body.count <= MCPMessage.maximumResponseSize else {
+                    throw HTTPError(.tooLarge, "The response has more than \(MCPMessage.maximumResponseSize) bytes.")
+                }
+            } catch {
+                throw failure(error)
+            }
+            try await message.reserveMemory(forResponseSize: body.count, until: deadline)
+        }
+        let decodedSize = body.withUnsafeBytes(JSONMeasurement.decodedSize(of:))
+        try await message.reserveMemory(forResponseSize: decodedSize, until: deadline)
+        return body
+    }
+
+    private func failure(_ error: HTTPError) -> OrchestraError {
+        guard error.kind != .forbidden else {
+            return OrchestraError(
+                .badConfiguration, "The request to the MCP server at \(name) was blocked: \(error.message)",
+                nextStep: "If you trust the host, add it to agent.internal.hosts.")
+        }
+        return OrchestraError(
+            error.kind == .connect ? .unavailable : .outcomeUnknown,
+            "The MCP server at \(name) did not respond: \(error.message)", cause: error)
     }
 
     private static func isResponse(_ body: [UInt8], to id: Int) -> Bool {
@@ -127,7 +156,7 @@ final class HTTPConnection: MCPConnection {
         guard head.header("content-type")?.hasPrefix("text/event-stream") == true else {
             return (try? JSONValue(parsing: body)) ?? .null
         }
-        // The HTTP client has already limited the size of the body.
+        // The size of the body has already been limited.
         var events = ServerSentEvents(maximumEventSize: body.count)
         for data in ((try? events.append(body)) ?? []) + events.finish() {
             if let answer = try? JSONValue(parsing: data), answer["id"]?.integerValue == id, answer["method"] == nil {

@@ -1,6 +1,7 @@
 package import Logging
 import OrchestraCore
 package import OrchestraHTTPClient
+import OrchestraKernel
 import OrchestraModels
 
 /// A client for one Model Context Protocol (MCP) server. It reconnects if the server restarts.
@@ -89,9 +90,11 @@ package actor MCPServer {
     /// - Throws: ``ToolError`` if the server reports that the call failed, or ``OrchestraError`` with `outcomeUnknown`
     ///   if the call may have started but has no known result.
     nonisolated func call(
-        _ tool: String, _ arguments: JSONValue, idempotencyKey: String? = nil, timeout time: Duration
+        _ tool: String, _ arguments: JSONValue, idempotencyKey: String? = nil, timeout time: Duration,
+        memory: (any TaskMemory)? = nil
     ) async throws -> MessageContent {
-        let result = try await result(of: tool, arguments, idempotencyKey: idempotencyKey, timeout: time)
+        let result = try await result(
+            of: tool, arguments, idempotencyKey: idempotencyKey, timeout: time, memory: memory)
         var parts: [String] = []
         var attachments: [Attachment] = []
         for part in result["content"]?.arrayValue ?? [] {
@@ -119,18 +122,20 @@ package actor MCPServer {
 
     /// Calls a tool and returns the server's whole result.
     ///
-    /// - Parameter idempotencyKey: The value of `orchestra/idempotencyKey` in the request's `_meta` object.
+    /// - Parameters:
+    ///   - idempotencyKey: The value of `orchestra/idempotencyKey` in the request's `_meta` object.
+    ///   - memory: The memory against which the result counts.
     /// - Throws: ``ToolError`` if the server rejects the call, or ``OrchestraError`` if it cannot be reached.
     nonisolated func result(
-        of tool: String, _ arguments: JSONValue, idempotencyKey: String?, timeout time: Duration
+        of tool: String, _ arguments: JSONValue, idempotencyKey: String?, timeout time: Duration,
+        memory: (any TaskMemory)?
     ) async throws -> JSONValue {
         let metadata: [JSONValue.Member] = idempotencyKey.map { [("orchestra/idempotencyKey", .string($0))] } ?? []
         do throws(OrchestraError) {
             let session = try await withSharedThreads { () async throws(OrchestraError) in try await self.session() }
             return try await MCPServer.request(
                 "tools/call", parameters: [("name", .string(tool)), ("arguments", arguments)], name: tool,
-                metadata: metadata,
-                timeout: time, session: session)
+                metadata: metadata, memory: memory, timeout: time, session: session)
         } catch {
             guard [.invalidArgument, .badConfiguration].contains(error.code) else { throw error }
             throw ToolError(error.message)
@@ -154,8 +159,7 @@ package actor MCPServer {
 
     private static func request(
         _ method: String, parameters: [JSONValue.Member], name: String? = nil, metadata: [JSONValue.Member] = [],
-        timeout time: Duration,
-        session: Session
+        memory: (any TaskMemory)? = nil, timeout time: Duration, session: Session
     ) async throws(OrchestraError) -> JSONValue {
         var parameters = parameters
         var metadata = metadata
@@ -166,7 +170,7 @@ package actor MCPServer {
             ]
         }
         if !metadata.isEmpty { parameters.append(("_meta", .object(metadata))) }
-        let message = MCPMessage(method: method, parameters: .object(parameters), name: name)
+        let message = MCPMessage(method: method, parameters: .object(parameters), name: name, memory: memory)
         let answer = try await session.connection.exchange(
             message, revision: session.isModern ? revision : earlierRevision, timeout: time)
         if let error = answer["error"] {
@@ -260,10 +264,34 @@ extension MCPServer.Tool {
 
 /// A request without its id.
 struct MCPMessage: Sendable {
+    /// The maximum size of a server's response, in bytes.
+    static let maximumResponseSize = 16 << 20
+    /// The part of a response that does not count against a worker's memory, in bytes.
+    static let uncountedResponseSize = 64 << 10
+    /// The number of forms in which a response is held: as received, in the parser, and parsed.
+    private static let responseCopies = 3
+
     var method: String
     var parameters: JSONValue
     /// The name of the tool that the request calls, if there is one.
     var name: String?
+    /// The memory of the task that makes the request, or `nil` if its response does not count.
+    var memory: (any TaskMemory)?
+
+    /// Waits until the task has memory for a response of the given size in bytes.
+    ///
+    /// - Throws: ``OrchestraError`` with `outcomeUnknown` if the deadline passes first or the task is cancelled.
+    func reserveMemory(forResponseSize size: Int, until deadline: ContinuousClock.Instant) async throws(OrchestraError)
+    {
+        guard let memory, size > MCPMessage.uncountedResponseSize else { return }
+        // The server has run the call, so every reason for a failure leads to the same error.
+        let hasRoom = try? await memory.waitToGrow(to: size * MCPMessage.responseCopies, timeout: deadline - .now)
+        guard hasRoom == true else {
+            throw OrchestraError(
+                .outcomeUnknown, "The worker had no memory left for the MCP server's response.",
+                nextStep: "If this happens often, raise blobs.memory.bytes.")
+        }
+    }
 
     func json(id: Int?) -> JSONValue {
         let members: [JSONValue.Member] = [

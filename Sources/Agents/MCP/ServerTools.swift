@@ -1,4 +1,5 @@
 public import OrchestraCore
+import OrchestraKernel
 import OrchestraModels
 import OrchestraWorkflows
 
@@ -89,7 +90,7 @@ extension MCPServer {
                     run: { context in
                         try await self.call(
                             call.name, arguments, idempotencyKey: context.idempotencyKey,
-                            timeout: context.deadline - .now)
+                            timeout: context.deadline - .now, memory: context.task.kernel.taskMemory)
                     }, isUntouchedIfUnavailable: true)
             }
             return AgentTool(definition: definition, kind: kind)

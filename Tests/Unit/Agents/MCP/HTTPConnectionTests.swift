@@ -1,5 +1,6 @@
 import Logging
 import OrchestraCore
+import OrchestraGrains
 import OrchestraHTTPClient
 import OrchestraTestSupport
 import Testing
@@ -59,6 +60,16 @@ import Testing
             let server = MCPServer("shop", at: url, internalHosts: [], http: http, logger: Logger(label: "test"))
             await #expect(throws: OrchestraError.self) { try await server.call("refund", [:], timeout: .seconds(20)) }
             await http.close()
+        }
+    }
+
+    @Test func aResponseCountsTowardTheMemoryOfItsTask() async throws {
+        let values = String(repeating: "0,", count: 10_000)
+        try await withConnection([.json(#"{"id":1,"result":[\#(values)0]}"#)]) { connection in
+            let account = BlobMemoryBudget.Account(in: BlobMemoryBudget(limit: 0), tenant: .none, caller: .anonymous)
+            let message = MCPMessage(method: "tools/call", parameters: [:], memory: account)
+            _ = try await connection.exchange(message, revision: "1", timeout: .seconds(20))
+            #expect(account.size > 640_000)
         }
     }
 
