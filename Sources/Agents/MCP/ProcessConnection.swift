@@ -6,17 +6,24 @@ import Synchronization
 
 /// A connection to an MCP server that runs as a child process and exchanges one JSON-RPC message per line.
 final class ProcessConnection: MCPConnection {
+    /// An entry in the queue of the process's input.
+    private enum Input {
+        case line(String)
+        /// A request, whose text is in ``State/unsent`` for as long as its caller waits.
+        case request(id: Int)
+    }
+
     private struct State {
         var lastID = 0
         var waiting: [Int: OneShot<Result<JSONValue, OrchestraError>>] = [:]
+        /// The lines of the requests that have not been written.
+        var unsent: [Int: String] = [:]
         /// The error for new requests after the process has exited.
         var end: OrchestraError?
         /// The most recent bytes of the process's standard error.
         var errorOutput: [UInt8] = []
     }
 
-    /// The maximum length of an output line, in bytes. A longer line terminates the server.
-    private static let maximumLine = 16 << 20
     /// The number of characters of standard error to report when the process exits.
     private static let reportedErrorLength = 500
     /// The bytes of error output to keep. This exceeds the reported length, so that truncation does not split a secret
@@ -26,7 +33,7 @@ final class ProcessConnection: MCPConnection {
     private let name: String
     private let logger: Logger
     private let state = Mutex(State())
-    private let lines = AsyncStream.makeStream(of: String.self)
+    private let inputs = AsyncStream.makeStream(of: Input.self)
     private let process = Mutex<Task<Void, Never>?>(nil)
 
     /// Starts the server by running `command` with `sh`.
@@ -44,10 +51,15 @@ final class ProcessConnection: MCPConnection {
     ) async throws(OrchestraError) -> JSONValue {
         let wait = OneShot<Result<JSONValue, OrchestraError>>()
         let id = try begin(wait)
-        lines.continuation.yield(message.json(id: id).jsonText + "\n")
+        let line = message.json(id: id).jsonText
+        state.withLock { $0.unsent[id] = line }
+        inputs.continuation.yield(.request(id: id))
         let cancelled = OrchestraError(.outcomeUnknown, "The request to the MCP server \(name) was cancelled.")
         let answer = await withTimeout(time) { await wait.value(ifCancelled: .failure(cancelled)) }
-        _ = state.withLock { $0.waiting.removeValue(forKey: id) }
+        state.withLock { state in
+            state.waiting[id] = nil
+            state.unsent[id] = nil
+        }
         if let answer { return try answer.get() }
         guard !Task.isCancelled else { throw cancelled }
         throw OrchestraError(.outcomeUnknown, "The MCP server \(name) did not respond within \(time).")
@@ -64,7 +76,7 @@ final class ProcessConnection: MCPConnection {
     }
 
     func notify(_ method: String, revision: String) async throws(OrchestraError) {
-        lines.continuation.yield(MCPMessage(method: method, parameters: [:]).json(id: nil).jsonText + "\n")
+        inputs.continuation.yield(.line(MCPMessage(method: method, parameters: [:]).json(id: nil).jsonText))
     }
 
     func close() async {
@@ -93,7 +105,9 @@ final class ProcessConnection: MCPConnection {
                     let errors = execution.standardError
                     group.addTask {
                         // Ignore write errors, because a process that has closed its input is about to exit.
-                        for await line in self.lines.stream { _ = try? await writer.write(line) }
+                        for await input in self.inputs.stream {
+                            if let line = self.takeLine(of: input) { _ = try? await writer.write(line + "\n") }
+                        }
                     }
                     group.addTask {
                         for try await text in errors {
@@ -105,11 +119,11 @@ final class ProcessConnection: MCPConnection {
                         }
                     }
                     defer { group.cancelAll() }
-                    // Split only at line feeds, because JSON strings may contain other Unicode line breaks.
-                    for try await line in execution.standardOutput.strings(
-                        separatedBy: .unicodeScalarSequence(["\n"]),
-                        bufferingPolicy: .maxLineLength(ProcessConnection.maximumLine))
-                    { self.handleLine(line) }
+                    var lines = OutputLines()
+                    for try await output in execution.standardOutput {
+                        for line in output.withUnsafeBytes({ lines.append($0) }) { self.handle(line) }
+                    }
+                    self.handle(lines.takeLine())
                     // Wait briefly for the last error output.
                     group.addTask { try await Task.sleep(for: .milliseconds(500)) }
                     _ = try? await group.next()
@@ -134,9 +148,33 @@ final class ProcessConnection: MCPConnection {
         }
     }
 
-    private func handleLine(_ line: String) {
+    /// Returns the line to write, or `nil` if its request was cancelled or has timed out.
+    private func takeLine(of input: Input) -> String? {
+        switch input {
+        case .line(let line): line
+        case .request(let id): state.withLock { $0.unsent.removeValue(forKey: id) }
+        }
+    }
+
+    private func handle(_ line: OutputLines.Line) {
+        switch line {
+        case .complete(let text):
+            handleMessage(text)
+        case .oversized(let id):
+            logger.warning("Dropped an oversized message from an MCP server", metadata: ["server": "\(name)"])
+            guard let id else { return }
+            let error = OrchestraError(
+                .outcomeUnknown,
+                "The response of the MCP server \(name) has more than \(MCPMessage.maximumResponseSize) bytes or "
+                    + "\(OutputLines.maximumValues) JSON values.",
+                nextStep: "Ask for less data.")
+            state.withLock { $0.waiting[id] }?.resolve(.failure(error))
+        }
+    }
+
+    private func handleMessage(_ text: [UInt8]) {
         // Ignore notifications, and anything else that a server prints to its standard output.
-        guard let message = try? JSONValue(parsing: Array(line.utf8)), let id = message["id"] else { return }
+        guard let message = try? JSONValue(parsing: text), let id = message["id"] else { return }
         guard let method = message["method"] else {
             if let id = id.integerValue { state.withLock { $0.waiting[id] }?.resolve(.success(message)) }
             return
@@ -144,6 +182,6 @@ final class ProcessConnection: MCPConnection {
         // The only request that the client supports is `ping`.
         let answer: JSONValue.Member =
             method == "ping" ? ("result", [:]) : ("error", ["code": -32_601, "message": "Method not found"])
-        lines.continuation.yield(JSONValue.object([("jsonrpc", "2.0"), ("id", id), answer]).jsonText + "\n")
+        inputs.continuation.yield(.line(JSONValue.object([("jsonrpc", "2.0"), ("id", id), answer]).jsonText))
     }
 }

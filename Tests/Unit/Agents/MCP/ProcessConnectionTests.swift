@@ -73,6 +73,28 @@ import Testing
         #expect(error?.message.contains("Standard error: there is no such package") == true, "\(error?.message ?? "")")
     }
 
+    /// Python's SDK writes the id before the result, and TypeScript's writes it last.
+    @Test(arguments: [
+        (#"{"jsonrpc":"2.0","id":1,"result":""#, #""}"#), (#"{"result":""#, #"","jsonrpc":"2.0","id":1}"#),
+    ])
+    func anOversizedResponseFailsOnlyItsOwnRequest(start: String, end: String) async throws {
+        let script = #"""
+            read question
+            printf '\#(start)'; head -c 17000000 /dev/zero | tr '\0' a; printf '\#(end)\n'
+            read question
+            printf '{"id":2,"result":"alive"}\n'
+            read rest
+            """#
+        let connection = ProcessConnection(script, name: "test", logger: Logger(label: "test"))
+        let message = MCPMessage(method: "tools/call", parameters: [:])
+        let error = await #expect(throws: OrchestraError.self) {
+            try await connection.exchange(message, revision: "1", timeout: .hours(1))
+        }
+        #expect(error?.code == .outcomeUnknown)
+        #expect(try await connection.exchange(message, revision: "1", timeout: .seconds(20))["result"] == "alive")
+        await connection.close()
+    }
+
     @Test func respondsToPing() async throws {
         let script = #"""
             read question
