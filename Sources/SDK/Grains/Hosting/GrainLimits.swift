@@ -30,6 +30,8 @@ package struct GrainLimits: Sendable, Hashable {
     package var floodDetectionTime = Duration.seconds(1)
     /// The number of bytes that one batch loads from the local store for a tenant. It may exceed this by one grain.
     package var maximumTenantLoadBytes = 4 << 20
+    /// The number of bytes that a tenant can load into a silo's full cache before its further loads wait for evictions.
+    package var maximumTenantOverflowBytes = 256 << 20
     /// The number of bytes that one batch commits for a tenant. A single input may exceed it.
     package var maximumTenantOutputBytes = 16 << 20
     /// The maximum number of calls in a partition's mailbox.

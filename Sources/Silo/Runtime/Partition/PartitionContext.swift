@@ -39,6 +39,8 @@ struct PartitionContext: Sendable {
     let queryQueues = TenantQueues(concurrency: 2 * ProcessInfo.processInfo.activeProcessorCount)
     /// Limits the large grains that each tenant loads at a time, in all partitions of the silo.
     let largeLoadQueues = TenantQueues(concurrency: 1)
+    /// Limits the amount by which each tenant's loads exceed the silo's cache.
+    let cacheOverflow = CacheOverflow()
     /// Limits the output that each tenant commits at a time, in all partitions of the silo.
     let commitWindow = CommitWindow()
     /// The blob store that in-memory grains reach through their client.

@@ -56,6 +56,8 @@ final class PartitionStorage: PartitionComponent {
     private var recent: Set<GrainID> = []
     /// Whether a write or a load has made more grains evictable since the last eviction.
     private var mayEvict = false
+    /// The sizes of the grains that count in the silo's ``CacheOverflow``.
+    private var overflowing: [GrainID: Int] = [:]
 
     init(host: PartitionHost) {
         let settings = host.context.stores
@@ -155,6 +157,7 @@ final class PartitionStorage: PartitionComponent {
             flushAt = nil
             damage = nil
             recent = []
+            releaseOverflow { _ in true }
             try? await store.change { store in
                 store = nil
                 if isDamaged { StateStore.delete(directory: directory) }
@@ -221,6 +224,11 @@ final class PartitionStorage: PartitionComponent {
         for case let grain? in changes.lazy.map(\.grain) { didUse(grain) }
         needsCandidate = true
         add(changes)
+        // Loads are waiting for evictions, which need the changes to be written.
+        if !overflowing.isEmpty, !hasFailedToWrite, !overflowingTenants.isEmpty {
+            flushAt = context.clocks.monotonic()
+            wake.notify()
+        }
     }
 
     private func add(_ changes: [ChangelogChange]) {
@@ -361,7 +369,8 @@ final class PartitionStorage: PartitionComponent {
     ///
     /// - Parameters:
     ///   - grains: The grains to load.
-    ///   - skipsLarge: Whether to skip a tenant's grains that exceed ``GrainLimits/maximumTenantLoadBytes``.
+    ///   - skipsLarge: Whether to skip a tenant's grains that exceed ``GrainLimits/maximumTenantLoadBytes``, and all
+    ///     grains of a tenant that must wait for the ``CacheOverflow``.
     ///   - isLimited: Returns whether to stop loading a tenant's grains when they together reach that size.
     /// - Throws: ``KafkaError`` if the store fails or the partition's owner has changed.
     func load(
@@ -373,6 +382,7 @@ final class PartitionStorage: PartitionComponent {
         changeLoadCount(of: grains, by: 1)
         defer { changeLoadCount(of: grains, by: -1) }
         let limit = partition.limits.maximumTenantLoadBytes
+        let waitingTenants = skipsLarge ? overflowingTenants : []
         let (stored, skipped) = try await use { store throws(StoreError) in
             var sizes: [Tenant: Int] = [:]
             var stored: [StoredGrain] = []
@@ -383,6 +393,10 @@ final class PartitionStorage: PartitionComponent {
                 let hasLarge = skipped.large.contains { tenant.owns($0.key) }
                 guard !hasLarge, sizes[tenant, default: 0] < limit || !isLimited(tenant) else {
                     skipped.overTenantLimit.insert(grain)
+                    continue
+                }
+                guard !waitingTenants.contains(tenant) else {
+                    skipped.large.append(grain)
                     continue
                 }
                 let found = try store.read(grain, maximumBytes: skipsLarge && tenant != .none ? limit : .max)
@@ -411,6 +425,8 @@ final class PartitionStorage: PartitionComponent {
         defer { changeLoadCount(of: [grain], by: -1) }
         let loaded: Void? = try await context.largeLoadQueues.runUnlessCancelled(for: queuingTenant) {
             () throws(KafkaError) in
+            await context.cacheOverflow.waitForRoom(
+                for: queuingTenant, limit: partition.limits.maximumTenantOverflowBytes, clocks: context.clocks)
             try await readParts(of: grain, under: claim)
         }
         guard loaded != nil else { throw .closed("The load was cancelled.") }
@@ -454,9 +470,28 @@ final class PartitionStorage: PartitionComponent {
     }
 
     private func makeResident(_ grain: GrainID, _ items: [RestoredItem]) {
+        let earlierBytes = partition.state.residentBytes
         partition.state.load(grain, items)
         didUse(grain)
         context.metrics.loadedGrains.increment()
+        let excess = partition.state.residentBytes - max(earlierBytes, budget)
+        let tenant = Tenant(owning: grain.key)
+        guard excess > 0, tenant != .none else { return }
+        overflowing[grain, default: 0] += excess
+        context.cacheOverflow.add(bytes: excess, for: tenant)
+    }
+
+    /// The tenants whose loads must wait until some of their grains have been evicted.
+    private var overflowingTenants: Set<Tenant> {
+        context.cacheOverflow.tenants(over: partition.limits.maximumTenantOverflowBytes)
+    }
+
+    private func releaseOverflow(where isReleased: (GrainID) -> Bool) {
+        for (grain, bytes) in overflowing where isReleased(grain) {
+            overflowing[grain] = nil
+            context.cacheOverflow.remove(
+                bytes: bytes, for: Tenant(owning: grain.key), limit: partition.limits.maximumTenantOverflowBytes)
+        }
     }
 
     private func changeLoadCount(of grains: [GrainID], by change: Int) {
@@ -483,7 +518,11 @@ final class PartitionStorage: PartitionComponent {
             let size = budget / 4 * 3
             let reminded = partition.backlogs.remindedGrains
             partition.state.evict(downTo: size, pinned: pinned, recent: recent, reminded: reminded, at: time)
+            releaseOverflow { partition.state.grains[$0] == nil }
+            // Each write is followed by an eviction, so this tries again even if nothing else changes.
+            if !overflowing.isEmpty { add([]) }
         }
+        if partition.state.residentBytes <= budget { releaseOverflow { _ in true } }
         guard partition.state.hasStoredTimers(dueBy: time), let cursor = partition.state.stored?.timerCursor else {
             return
         }

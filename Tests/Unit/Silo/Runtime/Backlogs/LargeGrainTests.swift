@@ -14,7 +14,9 @@ import Testing
     private static let keys = ["~large~a", "~large~b"]
 
     /// Returns a partition whose store has grains with lists of five pages, each of which is read as its own part.
-    private func makeBench(in directory: URL, withReminders: Bool) async throws -> PartitionBench {
+    private func makeBench(in directory: URL, withReminders: Bool, overflowLimit: Int = .max) async throws
+        -> PartitionBench
+    {
         let stores = LocalStores(directory: directory.path)
         let first = try PartitionBench(stores: stores)
         try await first.serve { bench in
@@ -29,6 +31,21 @@ import Testing
         return try PartitionBench(log: first.log, codec: first.codec, clock: first.clock, stores: stores) { limits in
             limits.maximumTenantLoadBytes = 1
             limits.cacheBytes = 0
+            limits.maximumTenantOverflowBytes = overflowLimit
+        }
+    }
+
+    @Test func aTenantsLoadsWaitUntilItsChangedGrainsAreEvicted() async throws {
+        try await withTemporaryDirectory { directory in
+            try await makeBench(in: directory, withReminders: false, overflowLimit: 0).serve { bench in
+                let grains = try LargeGrainTests.keys.map { try GrainID(type: Counter.type, key: $0) }
+                for round in 1...3 {
+                    for key in LargeGrainTests.keys {
+                        #expect(try await bench.grain(key).send(Add(amount: 1)) == round)
+                        #expect(grains.count { bench.committed($0) != nil } <= 1)
+                    }
+                }
+            }
         }
     }
 
