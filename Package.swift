@@ -426,7 +426,9 @@ let package = Package(
         tests(
             "BlobStores", ["OrchestraBlobStores", "OrchestraCore", "OrchestraGrains", "OrchestraTestSupport"],
             path: "Silo/BlobStores"),
-        tests("StateStore", ["OrchestraCore", "OrchestraStateStore"], path: "Silo/StateStore"),
+        tests(
+            "StateStore", ["OrchestraCore", "OrchestraGrains", "OrchestraSilo", "OrchestraStateStore"],
+            path: "Silo/StateStore"),
         tests(
             "MembershipNetwork",
             [

@@ -32,8 +32,6 @@ package final class StateStore {
         PRAGMA user_version = \(formatVersion);
         """
 
-    private static let attributeCondition = "name = CAST(? AS TEXT) AND value = CAST(? AS TEXT)"
-
     private var queue: DatabaseQueue
     /// The number of rows that the connection had changed when the current vacuum began.
     private var changeCountAtVacuum: Int?
@@ -294,77 +292,15 @@ package final class StateStore {
     /// Passes the matching grains to a closure in the order of their times, until it returns `false`. The closure
     /// must not use the store.
     package func search(_ filter: ListingFilter, _ receive: (GrainID, Timestamp) -> Bool) throws(StoreError) {
-        let (attributes, grainIndex) = try plan(filter)
-        let usesAttribute = grainIndex == nil
-        let time = usesAttribute ? "a.at" : "g.at"
-        var conditions = ["\(time) >= ?", "\(time) <= ?"]
-        var values: StatementArguments = [filter.earliest.millisecondsSinceEpoch, filter.latest.millisecondsSinceEpoch]
-        for (index, attribute) in attributes.enumerated() {
-            conditions.append(
-                usesAttribute && index == 0
-                    ? "a.name = CAST(? AS TEXT) AND a.value = CAST(? AS TEXT)"
-                    : "EXISTS (SELECT 1 FROM attributes WHERE grain = g.id AND \(StateStore.attributeCondition))")
-            values += [attribute.key.sqlText, attribute.value.sqlText]
-        }
-        let columns = [
-            ("type", filter.type), ("tenant", filter.tenant?.name), ("name", filter.name), ("status", filter.status),
-            ("owner", filter.owner),
-        ]
-        for case (let column, let value?) in columns {
-            conditions.append("g.\(column) = CAST(? AS TEXT)")
-            values += [value.sqlText]
-        }
-        if filter.tenant ?? .none != .none { conditions.append("tenant <> ''") }
-        let tables =
-            grainIndex.map { "grains g INDEXED BY \($0)" }
-            ?? "attributes a INDEXED BY by_attribute CROSS JOIN grains g ON g.id = a.grain"
-        let query =
-            "SELECT g.key, \(time) FROM \(tables) WHERE \(conditions.joined(separator: " AND ")) "
-            + "ORDER BY \(time) \(filter.isOldestFirst ? "ASC" : "DESC")"
         try access { database in
+            let (query, values) = try ListingIndex.best(for: filter, in: database).index.query(for: filter)
             try database.scan(query, values) { try receive($0.grain(0), $0.time(1)) }
         }
     }
 
-    /// Chooses the index that a search scans. SQLite cannot choose well, because the store keeps no statistics.
-    ///
-    /// - Returns: The filter's attributes, rarest first, and an index of the grains. The index is `nil` if the search
-    ///   should scan the grains that have the first attribute.
-    private func plan(
-        _ filter: ListingFilter
-    ) throws(StoreError) -> (attributes: [(key: String, value: String)], grainIndex: String?) {
-        // Most workflows are completed, so that status is the least selective filter.
-        let isCompleted = filter.status == "completed"
-        let indexes = [
-            ("by_owner", filter.owner != nil),
-            ("by_status", filter.status != nil && !isCompleted), ("by_tenant", filter.tenant ?? .none != .none),
-            ("by_name", filter.name != nil), ("by_status", isCompleted),
-        ]
-        let index = indexes.first(where: \.1)?.0 ?? "by_time"
-        guard !filter.attributes.isEmpty else { return (Array(filter.attributes), index) }
-        var counted: [(count: Int64, key: String, value: String)] = []
-        for (key, value) in filter.attributes {
-            let count = try estimate("attributes WHERE \(StateStore.attributeCondition)", [key.sqlText, value.sqlText])
-            counted.append((count, key, value))
-        }
-        counted.sort { ($0.count, $0.key) < ($1.count, $1.key) }
-        var rarest: (count: Int64, index: String?) = (counted[0].count, nil)
-        let columns = [("owner", filter.owner), ("status", filter.status), ("name", filter.name)]
-        for case (let column, let value?) in columns {
-            let count = try estimate(
-                "grains INDEXED BY by_\(column) WHERE \(column) = CAST(? AS TEXT)", [value.sqlText])
-            if count < rarest.count { rarest = (count, "by_\(column)") }
-        }
-        return (counted.map { ($0.key, $0.value) }, rarest.index)
-    }
-
-    /// Counts the entries of an index, and stops at a number that takes well under a millisecond to reach.
-    private func estimate(_ source: String, _ values: StatementArguments) throws(StoreError) -> Int64 {
-        try access { database in
-            try database.rows("SELECT count(*) FROM (SELECT 1 FROM \(source) LIMIT 2000)", values) {
-                try $0.integer(0)
-            }[0]
-        }
+    /// Returns the time up to which a search examines only a few thousand entries, or `nil` if the whole search does.
+    package func endOfPage(_ filter: ListingFilter) throws(StoreError) -> Timestamp? {
+        try access { try ListingIndex.best(for: filter, in: $0).endOfPage }
     }
 }
 
@@ -390,7 +326,7 @@ extension ArraySlice<UInt8> {
 }
 
 extension Row {
-    fileprivate func time(_ column: Int) throws -> Timestamp { Timestamp(millisecondsSinceEpoch: try integer(column)) }
+    func time(_ column: Int) throws -> Timestamp { Timestamp(millisecondsSinceEpoch: try integer(column)) }
 
     fileprivate func grain(_ column: Int) throws -> GrainID {
         let key = try text(column)

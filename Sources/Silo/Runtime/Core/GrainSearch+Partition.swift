@@ -50,22 +50,36 @@ extension GrainSearch {
             })
     }
 
-    /// Returns the first matches in a local store, without the grains whose latest changes it lacks.
-    func places(in store: StateStore, except changed: Set<GrainID>) throws(StoreError) -> [Place] {
-        var filter = ListingFilter(type: type)
-        filter.tenant = tenant
-        filter.name = name
-        filter.attributes = attributes
-        filter.isOldestFirst = isOldestFirst
-        filter.earliest = max(since ?? filter.earliest, isOldestFirst ? after?.at ?? filter.earliest : filter.earliest)
-        if !isOldestFirst, let after { filter.latest = after.at }
-        if let until { filter.latest = min(filter.latest, until - .milliseconds(1)) }
-        func choices(_ values: [String]) -> [String?] { values.isEmpty ? [nil] : Array(Set(values)) }
+    /// Searches one page of a local store, so that a search with few matches does not occupy the store for long.
+    ///
+    /// - Parameter changed: The grains to leave out, because the store lacks their latest changes.
+    /// - Returns: The first matches, and the search for the remaining ones if there may be any.
+    func page(in store: StateStore, except changed: Set<GrainID>) throws(StoreError) -> (
+        places: [Place], rest: GrainSearch?
+    ) {
+        // All filters cover the same times, so a grain whose status changes between two pages is found once.
+        let ends = try filters.map(store.endOfPage).compactMap(\.self)
+        guard let end = isOldestFirst ? ends.min() : ends.max() else {
+            return (try places(in: store, except: changed), nil)
+        }
+        var page = self
+        var rest = self
+        if isOldestFirst {
+            page.until = end + .milliseconds(1)
+            rest.since = page.until
+        } else {
+            page.since = end
+            rest.until = end
+        }
+        let found = try page.places(in: store, except: changed)
+        rest.limit -= found.count
+        return (found, rest.limit > 0 ? rest : nil)
+    }
+
+    private func places(in store: StateStore, except changed: Set<GrainID>) throws(StoreError) -> [Place] {
         var all: [Place] = []
-        for (status, owner) in choices(statuses).flatMap({ status in choices(owners).map { (status, $0) } }) {
+        for filter in filters {
             var found: [Place] = []
-            filter.status = status
-            filter.owner = owner
             try store.search(filter) { grain, time in
                 // The store orders only by time, so all grains with the time of the last match are needed.
                 guard found.count < limit || found.last?.at == time else { return false }
@@ -76,6 +90,28 @@ extension GrainSearch {
             all += found
         }
         return first(of: all)
+    }
+
+    /// One filter for each combination of a status and an owner.
+    private var filters: [ListingFilter] {
+        var filter = ListingFilter(type: type)
+        filter.tenant = tenant
+        filter.name = name
+        filter.attributes = attributes
+        filter.isOldestFirst = isOldestFirst
+        filter.earliest = max(since ?? filter.earliest, isOldestFirst ? after?.at ?? filter.earliest : filter.earliest)
+        if !isOldestFirst, let after { filter.latest = after.at }
+        if let until { filter.latest = min(filter.latest, until - .milliseconds(1)) }
+        func choices(_ values: [String]) -> [String?] { values.isEmpty ? [nil] : Array(Set(values)) }
+        var filters: [ListingFilter] = []
+        for status in choices(statuses) {
+            for owner in choices(owners) {
+                filter.status = status
+                filter.owner = owner
+                filters.append(filter)
+            }
+        }
+        return filters
     }
 
     func first(of places: [Place]) -> [Place] { Array(places.sorted(by: isOrdered).prefix(limit)) }

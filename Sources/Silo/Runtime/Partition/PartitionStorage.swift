@@ -225,7 +225,7 @@ final class PartitionStorage: PartitionComponent {
         needsCandidate = true
         add(changes)
         // Loads are waiting for evictions, which need the changes to be written.
-        if !overflowing.isEmpty, !hasFailedToWrite, !overflowingTenants.isEmpty {
+        if !hasFailedToWrite, overflowingTenants.contains(where: hasOverflowingGrain) {
             flushAt = context.clocks.monotonic()
             wake.notify()
         }
@@ -234,6 +234,10 @@ final class PartitionStorage: PartitionComponent {
     private func add(_ changes: [ChangelogChange]) {
         unwritten += changes
         unwrittenBytes += changes.reduce(0) { $0 + ($1.value?.count ?? 0) + 128 }
+        scheduleFlush()
+    }
+
+    private func scheduleFlush() {
         if flushAt == nil {
             flushAt = context.clocks.monotonic() + partition.limits.flushInterval
             requestTick()
@@ -275,7 +279,7 @@ final class PartitionStorage: PartitionComponent {
                         "Cannot write to the local store. Changes stay in memory", metadata: ["error": "\(error)"])
                 }
                 hasFailedToWrite = true
-                add([])
+                scheduleFlush()
             }
         }
     }
@@ -425,6 +429,7 @@ final class PartitionStorage: PartitionComponent {
         defer { changeLoadCount(of: [grain], by: -1) }
         let loaded: Void? = try await context.largeLoadQueues.runUnlessCancelled(for: queuingTenant) {
             () throws(KafkaError) in
+            guard !partition.state.isResident(grain) else { return }
             await context.cacheOverflow.waitForRoom(
                 for: queuingTenant, limit: partition.limits.maximumTenantOverflowBytes, clocks: context.clocks)
             try await readParts(of: grain, under: claim)
@@ -474,7 +479,9 @@ final class PartitionStorage: PartitionComponent {
         partition.state.load(grain, items)
         didUse(grain)
         context.metrics.loadedGrains.increment()
-        let excess = partition.state.residentBytes - max(earlierBytes, budget)
+        // One busy grain, however large, must not make all other loads of its tenant wait.
+        let maximumExcess = max(partition.limits.maximumTenantOverflowBytes / 2, 1)
+        let excess = min(partition.state.residentBytes - max(earlierBytes, budget), maximumExcess)
         let tenant = Tenant(owning: grain.key)
         guard excess > 0, tenant != .none else { return }
         overflowing[grain, default: 0] += excess
@@ -485,6 +492,8 @@ final class PartitionStorage: PartitionComponent {
     private var overflowingTenants: Set<Tenant> {
         context.cacheOverflow.tenants(over: partition.limits.maximumTenantOverflowBytes)
     }
+
+    private func hasOverflowingGrain(of tenant: Tenant) -> Bool { overflowing.keys.contains { tenant.owns($0.key) } }
 
     private func releaseOverflow(where isReleased: (GrainID) -> Bool) {
         for (grain, bytes) in overflowing where isReleased(grain) {
@@ -520,7 +529,7 @@ final class PartitionStorage: PartitionComponent {
             partition.state.evict(downTo: size, pinned: pinned, recent: recent, reminded: reminded, at: time)
             releaseOverflow { partition.state.grains[$0] == nil }
             // Each write is followed by an eviction, so this tries again even if nothing else changes.
-            if !overflowing.isEmpty { add([]) }
+            if !overflowing.isEmpty { scheduleFlush() }
         }
         if partition.state.residentBytes <= budget { releaseOverflow { _ in true } }
         guard partition.state.hasStoredTimers(dueBy: time), let cursor = partition.state.stored?.timerCursor else {
@@ -539,12 +548,19 @@ final class PartitionStorage: PartitionComponent {
         requestTick()
     }
 
-    /// Returns the partition's first matches for a search, or `nil` if the store cannot be read.
+    /// Returns the partition's first matches for a search, or `nil` if the store cannot be read or the task is
+    /// cancelled.
     func search(_ wanted: GrainSearch) async -> [GrainSearch.Place]? {
         let changed = changedGrains
-        let resident = wanted.places(among: changed, in: partition.state)
-        let stored = try? await use { store throws(StoreError) in try wanted.places(in: store, except: changed) }
-        return stored.map { resident + $0 }
+        var found = wanted.places(among: changed, in: partition.state)
+        var rest: GrainSearch? = wanted
+        while let search = rest {
+            let page = try? await use { store throws(StoreError) in try search.page(in: store, except: changed) }
+            guard let page, partition.isServing, !Task.isCancelled else { return nil }
+            found += page.places
+            rest = page.rest
+        }
+        return found
     }
 
     /// The grains whose latest changes the store lacks.

@@ -1,7 +1,10 @@
 import Foundation
 import OrchestraCore
+import OrchestraGrains
 import OrchestraStateStore
 import Testing
+
+@testable import OrchestraSilo
 
 @Suite final class StateStoreTests {
     private let directory = FileManager.default.temporaryDirectory.appending(path: "store-\(UUID().uuidString)").path
@@ -163,6 +166,37 @@ import Testing
         #expect(try keys { $0.name = "Audit" } == ["4"])
         #expect(try keys { $0.owner = "ada" } == ["6"])
         #expect(try keys { $0.attributes["customer"] = "c1" } == ["16"])
+    }
+
+    @Test(arguments: [true, false])
+    func aSearchWithFewMatchesLeavesTheStoreBetweenPages(isOldestFirst: Bool) throws {
+        let store = try open()
+        // Each condition alone matches half of the grains, and seven grains share each time.
+        let grains = (0..<10_000).map { number in
+            let listing = Listing(
+                name: number % 2 == 0 ? "Order" : "Audit", status: "completed",
+                owner: number % 2 == 1 || number % 14 == 0 ? "ada" : "bob", at: time(Int64(number / 7)), attributes: [:]
+            )
+            return ("~busy~\(number)", put("", listing: listing))
+        }
+        try write(Dictionary(uniqueKeysWithValues: grains), to: store)
+        var search = GrainSearch("workflow", query: nil, limit: 1_000)
+        search.name = "Order"
+        search.owners = ["ada"]
+        search.isOldestFirst = isOldestFirst
+        var pages: [[String]] = []
+        var rest: GrainSearch? = search
+        while let page = try rest?.page(in: store, except: []) {
+            pages.append(page.places.map(\.key))
+            rest = page.rest
+        }
+        let expected = stride(from: 0, to: 10_000, by: 14).map { "~busy~\($0)" }
+        #expect(Array(pages.joined()) == (isOldestFirst ? expected : expected.reversed()))
+        #expect(pages.count == 3)
+
+        // Another tenant's search does not pass over these grains.
+        search.tenant = Tenant("acme")
+        #expect(try search.page(in: store, except: []).rest == nil)
     }
 
     @Test func rejectsTheStoreOfAnotherChangelog() throws {
