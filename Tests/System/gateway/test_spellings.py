@@ -13,7 +13,6 @@ SPELLINGS = {
 @pytest.mark.parametrize(("name", "twin"), SPELLINGS.values(), ids=SPELLINGS)
 class TestSpellings(ChannelCase):
     def test_a_user_cannot_choose_another_spelling_of_an_id(self, name, twin):
-        self.user("ada").start("Tagged", {"attributes": {}}, id=name)
         eve = self.user("eve")
         assert eve.try_start("Tagged", {"attributes": {}}, id=twin)[0] == 400
         assert eve.send("POST", f"/v1/conversations/{quote(twin)}", {"agent": "clerk", "text": "hello"})[0] == 400

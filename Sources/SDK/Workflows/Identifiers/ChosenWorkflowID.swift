@@ -6,13 +6,13 @@ package import OrchestraCore
 /// of its own children. The rules depend only on the text and the user, so they also hold while the silos are
 /// unreachable.
 ///
-/// It is also in Unicode's composed form. Swift treats all spellings of a text as equal, but they are different keys,
-/// so a table that is keyed by strings would otherwise mix up the workflows of two users. It has no characters
-/// that the command line replaces, so an exact copy of a displayed id names the same workflow. It can still have
-/// invisible characters, and letters that look like others.
+/// The id of an authenticated user has only characters that need no escaping in a URL's path or in a shell, so that it
+/// cannot make an approver name another request. Callers with full access need only use Unicode's composed form. Swift
+/// treats all spellings of a text as equal, but they are different keys.
 package struct ChosenWorkflowID: Sendable {
     /// The maximum length in bytes, including the tenant's prefix.
     package static let maximumLength = GrainID.maximumKeyLength - 12
+    private static let punctuation = Set("-_.:@+".utf8)
 
     /// The workflow's key in the cluster.
     package let key: String
@@ -22,21 +22,22 @@ package struct ChosenWorkflowID: Sendable {
     /// - Parameters:
     ///   - key: The id with its tenant's prefix.
     ///   - user: The user who starts the workflow.
-    /// - Throws: ``OrchestraError`` with `invalidArgument` if the id is empty, too long, not composed or not
-    ///   displayable, and with `conflict` if it is reserved for a child workflow or for another user.
+    /// - Throws: ``OrchestraError`` with `invalidArgument` if the id is empty, too long or has a character
+    ///   that is not allowed, and with `conflict` if it is reserved for a child workflow or for another user.
     package init(_ key: String, of user: Caller) throws(OrchestraError) {
         try PersonalWorkflowID.check(key, isAvailableTo: user)
         try ChosenWorkflowID.checkLength(of: key)
         let name = Tenant(owning: key).localName(of: key)
+        guard !user.isRestricted || ChosenWorkflowID.needsNoEscaping(name) else {
+            throw OrchestraError(
+                .invalidArgument,
+                "The id \"\(name.escapingInvisibleCharacters)\" has a character that is not allowed in its place.",
+                nextStep: "Use only the characters A-Z a-z 0-9 - _ . : @ +, and do not begin with a dot or a hyphen.")
+        }
         guard name.isComposed else {
             throw OrchestraError(
                 .invalidArgument, "The id \"\(name)\" is not in Unicode's composed form, so it can imitate another id.",
                 nextStep: "Normalize the id to NFC.")
-        }
-        guard name.isEmpty || ChosenWorkflowID.isDisplayedUnchanged(name) else {
-            throw OrchestraError(
-                .invalidArgument, "The id has a control character or white space with which it can imitate another id.",
-                nextStep: "Use only single spaces between words, and no control characters.")
         }
         if let step = StepID(child: name) {
             throw OrchestraError(
@@ -46,13 +47,15 @@ package struct ChosenWorkflowID: Sendable {
         self.key = try GrainID(type: WorkflowGrain.type, key: key).key
     }
 
-    private static func isDisplayedUnchanged(_ name: String) -> Bool {
-        let words = name.unicodeScalars.split(separator: " ", omittingEmptySubsequences: false)
-        return !words.contains(where: \.isEmpty)
-            && !words.joined().contains { scalar in
-                let properties = scalar.properties
-                return properties.generalCategory == .control || properties.isBidiControl || properties.isWhitespace
+    private static func needsNoEscaping(_ name: String) -> Bool {
+        // HTTP clients remove the segments `.` and `..` from a path, and a command reads `-x` as an option.
+        guard name.utf8.first != UInt8(ascii: "."), name.utf8.first != UInt8(ascii: "-") else { return false }
+        return name.utf8.allSatisfy { byte in
+            switch Unicode.Scalar(byte) {
+            case "A"..."Z", "a"..."z", "0"..."9": true
+            default: punctuation.contains(byte)
             }
+        }
     }
 
     /// Throws `invalidArgument` if an id with its tenant's prefix leaves no room for the ids of children.
