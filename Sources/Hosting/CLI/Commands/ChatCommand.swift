@@ -121,16 +121,12 @@ struct ChatCommand: ApplicationCommand {
 
     /// Shows an approval request and, on a terminal, submits the user's decision.
     private func prompt(for request: ApprovalRequest, _ client: OrchestraClient, isTerminal: Bool) async throws {
-        if case .unknownOutcome(let error) = request.kind {
-            let command = "\(programName) workflow resolve \(request.id) --as happened|retry|failed"
+        Console.printError(request.consoleText)
+        if case .unknownOutcome = request.kind {
             return Console.printError(
-                "\(request.title)\n  \(request.details)\n  Error: \(error)\n  A member of \(request.approvers) can run: \(command)"
-            )
+                "To resolve it: \(programName) workflow resolve \(request.shellArgument) --as happened|retry|failed")
         }
-        let step = request.step.contains(" ") ? "'\(request.step)'" : request.step
-        let command = "\(programName) workflow approve \(request.workflowID) \(step)"
-        Console.printError(
-            "\(request.title)\n  \(request.details)\n  Approvers: \(request.approvers). To approve later: \(command)")
+        Console.printError("To approve later: \(programName) workflow approve \(request.shellArgument)")
         guard isTerminal else { return }
         var decision: Approval?
         while decision == nil {

@@ -40,7 +40,7 @@ struct ListApprovals: AsyncParsableCommand {
         commandName: "approvals", abstract: "List pending approval requests, oldest first.",
         discussion: """
               \(commandName) workflow approvals --approvers editors
-              \(commandName) workflow approve WORKFLOW_ID STEP --by ada
+              \(commandName) workflow approve REQUEST_ID --by ada
             """)
 
     @Option(help: ArgumentHelp("List only the requests for this approver group.", valueName: "group"))
@@ -53,18 +53,9 @@ struct ListApprovals: AsyncParsableCommand {
         let client = try await cluster.client()
         let list = try await client.pendingApprovals(
             for: approvers, limit: page.limit, after: page.after, timeout: cluster.timeLeft)
-        let rows = list.requests.map { request in
-            var title = request.title.shortLine
-            if case .unknownOutcome(let error) = request.kind { title += " Error: \(error.shortLine)" }
-            return [
-                request.workflowID, request.step, request.approvers, request.deadline.text, request.id, title,
-                request.details.split(whereSeparator: \.isWhitespace).joined(separator: " ").shortLine,
-            ]
-        }
         page.show(
-            header: ["WORKFLOW ID", "STEP", "APPROVERS", "DEADLINE", "REQUEST ID", "TITLE", "DETAILS"], rows: rows,
-            next: list.next,
-            isIncomplete: list.isIncomplete)
+            list.requests.map(\.consoleText).joined(separator: "\n\n"), next: list.next, isIncomplete: list.isIncomplete
+        )
     }
 }
 
@@ -81,8 +72,12 @@ struct PageOptions: ParsableArguments {
     }
 
     func show(header: [String], rows: [[String]], next: String?, isIncomplete: Bool) {
-        Console.print(
-            (rows.isEmpty ? ["No results."] : TextTable(header: header, rows: rows).lines).joined(separator: "\n"))
+        let table = rows.isEmpty ? [] : TextTable(header: header, rows: rows).lines
+        show(table.joined(separator: "\n"), next: next, isIncomplete: isIncomplete)
+    }
+
+    func show(_ results: String, next: String?, isIncomplete: Bool) {
+        Console.print(results.isEmpty ? "No results." : results)
         if let next { Console.print("For the next page, pass --after \(next)") }
         if isIncomplete { Console.print("Some results may be missing because a partition is moving or unavailable.") }
     }

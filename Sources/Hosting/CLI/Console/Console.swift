@@ -64,6 +64,8 @@ extension String {
     /// The string, quoted for a POSIX shell if necessary.
     var shellQuoted: String {
         let plain = allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "-_./:=,@%+".contains($0)) }
-        return plain && !isEmpty ? self : "'" + replacing("'", with: "'\\''") + "'"
+        if plain, !isEmpty { return self }
+        // A shell sees an apostrophe even if it forms one `Character` with the next scalar.
+        return "'" + unicodeScalars.map { $0 == "'" ? "'\\''" : String($0) }.joined() + "'"
     }
 }

@@ -92,6 +92,10 @@ import Testing
         #expect(file?.description.contains("Is a directory") == true)
     }
 
+    @Test func quotesAnApostropheThatJoinsTheNextCharacter() {
+        #expect("a'\u{200C};id".shellQuoted == "'a'\\''\u{200C};id'")
+    }
+
     /// IDs and model output can contain any character.
     @Test func replacesControlCharactersInOutput() {
         #expect("a\u{1B}[2Jb\tc\n".withoutControlCharacters == "a\u{FFFD}[2Jb\tc\n")
