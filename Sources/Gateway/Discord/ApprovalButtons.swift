@@ -73,6 +73,7 @@ struct ApprovalButtons: Sendable {
             isTruncated: request.title.unicodeScalars.count > 1_000 || request.details.unicodeScalars.count > 8_000,
             approvers: request.approvers, since: request.since, deadline: request.deadline)
         if case .unknownOutcome(let error) = request.kind { prompt.error = error }
+        prompt.hasPastDecisions = !request.pastDecisions.isEmpty
         try await post(prompt, to: message.answerChannel)
     }
 
@@ -212,31 +213,34 @@ extension ApprovalPrompt.Request {
     /// The message's content, and whether it shows the whole request. Only a complete request can be approved.
     var rendered: (content: String, isComplete: Bool) {
         func content(_ title: String, _ details: String) -> String {
-            // A zero-width space keeps the text from ending the code block.
-            let cause = error.map { "Error: \(String($0.unicodeScalars.prefix(400)))" } ?? ""
+            let cause = error.map { "Error: \($0.inCodeBlock.shortened(to: 400))" } ?? ""
             let text = [title, details, cause].filter { !$0.isEmpty }.joined(separator: "\n\n")
-                .replacing("`", with: "`\u{200B}").escapingDirectionControls
+            let warning =
+                hasPastDecisions == true
+                ? "\n**This work was reset or forked after a similar request was decided.** See Orchestra's web UI."
+                : ""
             let heading =
                 error == nil ? "**Approval requested** from" : "**Outcome unknown.** An answer is requested from"
             let time = "<t:\(deadline.millisecondsSinceEpoch / 1_000):f>"
-            return "\(heading) \(approvers.asCode), until \(time)\n```\n\(text)\n```"
+            return "\(heading) \(approvers.asCode), until \(time)\(warning)\n```\n\(text)\n```"
         }
-        let whole = content(title, details)
+        let whole = content(title.inCodeBlock, details.inCodeBlock)
         if !isTruncated, whole.utf16.count <= maximumMessageLength - Self.outcomeLength { return (whole, true) }
-        let start = content(String(title.unicodeScalars.prefix(200)), String(details.unicodeScalars.prefix(450)) + "…")
+        let start = content(title.inCodeBlock.shortened(to: 200), details.inCodeBlock.shortened(to: 450))
         let verb = error == nil ? "approve" : "answer"
         return ("\(start)\nThe request is too long for Discord. To \(verb) it, open Orchestra's web UI.", false)
     }
 }
 
 extension String {
-    /// The text with escapes such as `\u202e` for the invisible characters that could make 100 look like 001.
-    fileprivate var escapingDirectionControls: String {
-        unicodeScalars.map { scalar in
-            guard scalar.properties.isBidiControl else { return String(scalar) }
-            let digits = String(scalar.value, radix: 16)
-            return "\\u" + String(repeating: "0", count: 4 - digits.count) + digits
-        }.joined()
+    /// The text with all its characters visible. A zero-width space keeps each backtick from ending the code block.
+    fileprivate var inCodeBlock: String {
+        escapingInvisibleCharacters.unicodeScalars.map { $0 == "`" ? "`\u{200B}" : String($0) }.joined()
+    }
+
+    /// Returns the text, or its start and an ellipsis if it has more than `length` UTF-16 units.
+    fileprivate func shortened(to length: Int) -> String {
+        utf16.count <= length ? self : String(decoding: utf16.prefix(length), as: UTF16.self) + "…"
     }
 
     /// The start of the text as inline code, in which Discord applies no formatting.

@@ -112,7 +112,7 @@ struct ApprovalFeed: Sendable {
                 id: text("approvalId"), workflow: text("workflowId"), server: server, title: notification.title,
                 details: text("details"), isTruncated: data["isTruncated"] == true, approvers: text("approvers"),
                 since: notification.timestamp, deadline: Timestamp(rfc3339: text("deadline")) ?? notification.timestamp,
-                error: data["error"]?.stringValue)
+                error: data["error"]?.stringValue, hasPastDecisions: data["hasPastDecisions"] == true)
             try await ApprovalButtons(bot).post(request, to: channel)
         }
         try Task.checkCancellation()

@@ -244,6 +244,8 @@ struct ApprovalPrompt: Grain, Codable {
         var deadline: Timestamp
         /// For a request about an unknown outcome, the error that has left it unknown.
         var error: String?
+        /// Whether a similar request was decided before a reset or a fork. Earlier builds did not store it.
+        var hasPastDecisions: Bool?
     }
 
     struct Post: Codable, Sendable, Hashable {

@@ -33,6 +33,8 @@ extension API {
         /// Whether the title or the details are shortened.
         var isTruncated: Bool
         var deadline: Timestamp
+        /// Whether a similar request was decided before a reset or a fork.
+        var hasPastDecisions = false
     }
 
     /// The data of `approval.decided`. ``ApprovalRequestedNotice`` explains the fields that describe the request.

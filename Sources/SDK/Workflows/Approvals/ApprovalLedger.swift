@@ -60,11 +60,18 @@ struct ApprovalLedger: Sendable {
         return decisions
     }
 
-    /// Returns the latest inherited decisions as JSON, so that the requests of a child workflow show them too.
-    func decisionsForChild(_ turn: Turn) throws -> String? {
+    /// Returns the inherited decisions of the workflow whose turn this is.
+    func pastDecisions(_ turn: Turn) throws -> [PastDecision] {
         guard let pastDecisionsEntry,
             case .decisionsInherited(let decisions) = try turn.journalEntry(pastDecisionsEntry)
-        else { return nil }
+        else { return [] }
+        return decisions
+    }
+
+    /// Returns the latest inherited decisions as JSON, so that the requests of a child workflow show them too.
+    func decisionsForChild(_ turn: Turn) throws -> String? {
+        let decisions = try pastDecisions(turn)
+        guard !decisions.isEmpty else { return nil }
         return try MessageCoding.text(PastDecision.limited(decisions, to: ApprovalLedger.decisionsPerChild))
     }
 

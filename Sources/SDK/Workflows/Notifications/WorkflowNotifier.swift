@@ -99,6 +99,9 @@ struct WorkflowNotifier {
         let audience = NotificationAudience.readers(owner: requester ?? workflow.access.ownerID, approvers: groups)
         switch change {
         case .opened:
+            let past = try workflow.approvals.pastDecisions(turn)
+            notice.hasPastDecisions = !PastDecision.relevant(among: past, toStep: request.name, content: content)
+                .isEmpty
             let topic: NotificationEvent.BuiltInTopic = step.escalations == 0 ? .approvalRequested : .approvalEscalated
             try notify(topic, title: content.title, data: notice, to: audience, turn: &turn)
         case .decided(let decision):

@@ -60,6 +60,20 @@ import Testing
         #expect(request(details: "Pay \u{202E}900", error: nil).rendered.content.contains(#"Pay \u202e900"#))
     }
 
+    @Test func requestShowsInvisibleCharactersButNotThePartsOfEmoji() {
+        let content = request(details: "ad\u{200B}a\u{E0041} \u{2764}\u{FE0F}", error: nil).rendered.content
+        #expect(content.contains(#"ad\u200ba\udb40\udc41 "# + "\u{2764}\u{FE0F}"))
+        #expect(request(details: "é\u{FE0F}", error: nil).rendered.content.contains(#"é\ufe0f"#))
+    }
+
+    @Test func requestWithEscapesAndAWarningFitsInAMessage() {
+        let hidden = String(repeating: "\u{E0041}", count: 1_000)
+        var request = request(details: hidden, error: hidden)
+        request.hasPastDecisions = true
+        #expect(request.rendered.content.contains("reset or forked"))
+        #expect(request.rendered.content.utf16.count < 1_750)
+    }
+
     @Test func messageWithoutAnswersHasTheKeyByWhichItIsFound() {
         let request = request(details: String(repeating: "x", count: 2_000), error: "Timed out.")
         let components = request.components(key: "0a1b")
