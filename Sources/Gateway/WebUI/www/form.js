@@ -19,15 +19,22 @@ export function schemaForm(schema, values = {}, key) {
   };
 }
 
+/// Returns enough rows to show a whole text in a narrow field. Not every browser fits a field to its content.
+export function rowsFor(text) {
+  const columns = 30;
+  return text.split(/\r\n?|\n/).reduce((rows, line) => rows + Math.max(Math.ceil(line.length / columns), 1), 0);
+}
+
 function field(name, property, value, isRequired, key) {
   const declared = [property.type].flat()[0];
   // A value that does not fit the schema is shown as it is, so that an approver never sees a different one.
   const type = value === undefined ? (declared === 'integer' ? 'number' : declared) : typeof value;
   const choices = (value === undefined || property.enum?.includes(value)) && property.enum;
+  const text = value === undefined ? '' : pretty(value);
   const input = choices ? h('select', {}, !isRequired && h('option', {value: ''}, ''), choices.map(choice => h('option', {value: String(choice), selected: choice === value}, String(choice))))
     : type === 'boolean' ? h('input', {type: 'checkbox', checked: value})
     : type === 'number' ? h('input', {type: 'number', step: declared === 'integer' ? 1 : 'any', min: property.minimum, max: property.maximum, value})
-    : h('textarea', {class: 'grows', rows: 1, placeholder: type === 'string' ? '' : 'JSON'}, value === undefined ? '' : pretty(value));
+    : h('textarea', {class: 'grows', rows: rowsFor(text), placeholder: type === 'string' ? '' : 'JSON'}, text);
   const current = () => input.type === 'checkbox' ? input.checked : input.value, initial = current();
   const isChanged = () => current() !== initial;
   if (key) {

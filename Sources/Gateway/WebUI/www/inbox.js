@@ -1,6 +1,6 @@
 // The inbox, and the form that decides an approval request.
-import {action, ago, api, empty, facts, fill, h, heading, poll, show, throttle, withDraft, workflowLink} from './base.js';
-import {schemaForm} from './form.js';
+import {action, ago, api, empty, facts, fill, h, heading, poll, pretty, show, throttle, withDraft, workflowLink} from './base.js';
+import {rowsFor, schemaForm} from './form.js';
 import {messageList} from './messages.js';
 import {showNotifications} from './session.js';
 
@@ -10,8 +10,8 @@ const answerNames = {approve: 'Approved', reject: 'Rejected', happened: 'Marked 
 export function pastDecisions(decisions) {
   return decisions?.length > 0 && h('ul', {'aria-label': 'Earlier decisions'}, decisions.map(past =>
     h('li', {}, h('strong', {}, `${answerNames[past.resolution ?? past.decision]} earlier`),
-      past.timedOut ? ' at the timeout' : past.decidedBy && ` by ${past.decidedBy}`, `, ${ago(past.decidedAt)}: ${past.title} `,
-      h('code', {}, past.edited ?? past.details), past.note && ` Note: ${past.note}`)));
+      past.timedOut ? ' at the timeout' : past.decidedBy && ` by ${past.decidedBy}`, `, ${ago(past.decidedAt)}: ${escapeInvisible(past.title)} `,
+      h('code', {}, escapeInvisible(past.edited ?? past.details)), past.note && ` Note: ${past.note}`)));
 }
 
 let catalog;
@@ -34,14 +34,17 @@ function argumentsOf({tool, details}) {
 function editor(request) {
   const values = argumentsOf(request), key = `text ${request.id}`;
   if (!values) {
-    const text = h('textarea', {class: 'grows', 'aria-label': 'Details', 'data-key': key}, request.details), before = text.value;
+    const text = h('textarea', {class: 'grows', rows: rowsFor(request.details), 'aria-label': 'Details', 'data-key': key}, request.details), before = text.value;
     return {element: request.details && withDraft(text), edited: () => text.value === before ? undefined : text.value};
   }
   let form;
   const element = h('fieldset', {class: 'arguments'});
   const draw = tool => {
     form = schemaForm(tool?.parameters ?? {}, values, key);
-    show(element, h('legend', {}, tool?.description || 'Arguments'), form.elements);
+    // An empty checkbox or the first choice would otherwise look like a value of the call.
+    const unset = Object.keys(tool?.parameters?.properties ?? {}).filter(name => !Object.hasOwn(values, name));
+    show(element, h('legend', {}, tool?.description || 'Arguments'), form.elements,
+      unset.length > 0 && h('p', {}, h('strong', {}, `Not set in this call: ${unset.join(', ')}.`), ' The tool chooses their values.'));
   };
   draw();
   findTool(request.tool).then(tool => tool && draw(tool));
@@ -72,12 +75,32 @@ function resolutionControls(request, submit) {
   };
 }
 
-/// Warns of invisible characters that reorder a request's text, which could make 100 look like 001.
-function directionWarning({title, details}) {
-  const text = `${title}\n${details}`;
-  const escaped = text.replace(/\p{Bidi_Control}/gu, control => `\\u${control.charCodeAt(0).toString(16).padStart(4, '0')}`);
+const invisibleCharacter = /(?![\t\n])[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}]/u;
+
+/// Writes the characters that a reader cannot see as JSON escapes, by the rules of Swift's `escapingInvisibleCharacters`.
+function escapeInvisible(text) {
+  let allowsJoiner = false;
+  let allowsSelector = false;
+  return [...text].map(character => {
+    const isVisible = !invisibleCharacter.test(character);
+    const isEmojiSelector = allowsSelector && character === '\ufe0f';
+    const isKept = isVisible || isEmojiSelector || allowsJoiner && '\u200c\u200d'.includes(character);
+    allowsJoiner = isVisible && character > '\x7f' || isEmojiSelector;
+    allowsSelector = character > '\x7f' && /\p{Emoji}/u.test(character);
+    if (isKept) return character;
+    return character.split('').map(unit => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`).join('');
+  }).join('');
+}
+
+/// Warns of invisible characters in a request, which could make 100 look like 001.
+function invisibleTextWarning(request) {
+  // A form shows decoded arguments, in which the escapes of the JSON text have become invisible.
+  const values = argumentsOf(request);
+  const details = values ? Object.entries(values).map(([name, value]) => `${name}: ${pretty(value)}`) : [request.details];
+  const text = [request.title, ...details, request.error].filter(Boolean).join('\n').replaceAll('\r\n', '\n');
+  const escaped = escapeInvisible(text);
   return escaped !== text && [
-    h('p', {class: 'failed', role: 'alert'}, 'This request contains invisible characters that can change the order of its text. Its actual text is:'),
+    h('p', {class: 'failed', role: 'alert'}, 'This request contains invisible characters that can hide or reorder its text. Its actual text is:'),
     h('pre', {tabindex: 0}, escaped),
   ];
 }
@@ -93,7 +116,7 @@ export function approvalForm(request, after) {
   const {details, buttons} = (request.kind === 'unknownOutcome' ? resolutionControls : approvalControls)(request, submit);
   return h('div', {class: 'stack approval'}, h('p', {}, h('strong', {}, request.title)),
     facts({Requester: request.requester ?? 'anonymous', Contributors: request.contributors.join(', '), Approvers: request.approvers || 'anyone', Requested: ago(request.since), Expires: ago(request.deadline)}),
-    pastDecisions(request.pastDecisions), directionWarning(request), details, h('div', {class: 'row'}, buttons, note));
+    pastDecisions(request.pastDecisions), invisibleTextWarning(request), details, h('div', {class: 'row'}, buttons, note));
 }
 
 /// Creates the section with the last messages before a tool call. It loads them when it is first opened.
