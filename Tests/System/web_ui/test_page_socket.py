@@ -35,6 +35,8 @@ AGENT_FILES = {
     "scout": "instructions: Search.\ntools: [{knowledge: notes}]",
     "verifier": "instructions: Search.\ntools: [{knowledge: notes}]",
     "reporter": "instructions: Summarize.",
+    "review": "team: sequential\nmembers: [{person: editor, group: editors}]",
+    "pair": "team: concurrent\nmembers: [clerk, review]",
     "team": "team: concurrent\nmembers: [scout, verifier]\nsummarizer: reporter",
 }
 
@@ -242,6 +244,17 @@ class TestPageSocket(BrowserCase):
         expect(page.locator("h1 + .state")).to_have_text("cancelled")
         assert len(self.sockets) == 1
 
+    def test_a_members_request_stays_while_another_member_continues(self):
+        page = self.open("agents")
+        page.get_by_label("Agent", exact=True).select_option("pair")
+        self.say(page, "raise pairs 200")
+        expect(page.get_by_role("button", name="Approve")).to_have_count(2)
+        approver = self.new_user()
+        [call] = [request for request in approver.get("/v1/approvals") if request["tool"]]
+        approver.call("POST", f"/v1/approvals/{call['id']}", {"decision": "approve"})
+        expect(page.get_by_text("Allow clerk to call raise?")).to_have_count(0)
+        expect(page.get_by_role("button", name="Approve")).to_have_count(1)
+
     def test_an_approval_notification_refreshes_the_pending_list(self):
         self.subscribe("approval.*")
         page = self.open("inbox", prepare=lambda page: page.add_init_script(NO_POLLING))
@@ -252,10 +265,10 @@ class TestPageSocket(BrowserCase):
         expect(page.locator("#inbox-count")).to_have_text("1")
 
     def test_an_approver_is_warned_of_characters_that_reorder_text(self):
-        self.user.start("ask-approval", {"details": "Pay \u202e900"})
+        self.user.start("ask-approval", {"details": "Pay \u202e9\u200b00"})
         request = self.open("inbox").locator(".approval")
         expect(request.get_by_text("This request contains invisible characters")).to_be_visible()
-        expect(request.locator("pre")).to_contain_text(r"Pay \u202e900")
+        expect(request.locator("pre")).to_contain_text(r"Pay \u202e9\u200b00")
 
     def test_the_latest_notifications_resume_and_are_marked_as_read(self):
         self.subscribe("memo")

@@ -108,10 +108,12 @@ export async function chat(panel, query, signal) {
   }
   /// Removes the forms of approval requests that were decided elsewhere or have expired.
   async function pruneApprovals() {
-    const shown = [...approvals].filter(([, form]) => form.isConnected);
-    if (!shown.length) return;
-    const workflow = await api(`/v1/workflows/${encodeURIComponent(open.id)}`, {signal: life()}).catch(() => undefined);
-    for (const [id, form] of shown) if (workflow && !workflow.steps?.some(step => step.approvalRequest?.id === id)) form.remove();
+    const shown = [...approvals.values()].filter(({form}) => form.isConnected);
+    // A request belongs to the workflow that has made it, which can be a descendant of the conversation.
+    const isGone = await Promise.all(shown.map(({request}) =>
+      api(`/v1/workflows/${encodeURIComponent(request.workflowId)}`, {signal: life()}).then(
+        workflow => !workflow.steps?.some(step => step.approvalRequest?.id === request.id), error => error.status === 404)));
+    for (const [index, {form}] of shown.entries()) if (isGone[index]) form.remove();
   }
   const handlers = {
     message(message) {
@@ -123,7 +125,7 @@ export async function chat(panel, query, signal) {
     approval(request) {
       if (approvals.has(request.id)) return;
       const form = transcript.appendChild(h('div', {class: 'panel'}, approvalForm(request, async () => form.remove())));
-      approvals.set(request.id, form);
+      approvals.set(request.id, {request, form});
     },
     failure({message, nextStep}) {
       transcript.append(h('p', {class: 'failed'}, [message, nextStep].filter(Boolean).join(' — ')));
