@@ -160,8 +160,8 @@ extension StartWorkflow {
     }
 }
 
-/// The command that deletes a workflow whose user does not want it to be stored. A workflow in which a person has
-/// decided an approval request is kept, so that the requester cannot remove that record.
+/// The command that deletes a workflow whose user does not want it to be stored. The decisions on its approval
+/// requests are kept, so that the requester cannot remove that record.
 package struct DiscardWorkflow: GrainCommand {
     package typealias Reply = NoReply
 

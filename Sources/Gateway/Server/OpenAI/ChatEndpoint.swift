@@ -123,6 +123,10 @@ struct ChatEndpoint: Sendable {
                 "\"previous_response_id\" is not the id of a response.", "Use the id of an earlier response.")
         }
         let transcript = try await calls.cluster.transcript(in: id, largeMessageBytes: admission.limits.maximumBodySize)
+        guard !transcript.messages.isEmpty || !previous.isFinished else {
+            throw OrchestraError(
+                .notFound, "The previous response was not stored.", nextStep: "Send its messages as the input.")
+        }
         // As in OpenAI's API, the instructions of earlier requests do not carry over.
         let messages = transcript.messages.filter {
             $0.role != .tool && !$0.parts.isEmpty && $0.name != ResponsesAPI.instructionsAuthor
@@ -175,7 +179,7 @@ struct ChatEndpoint: Sendable {
         if !run.request.isStored { await discard(run) }
     }
 
-    /// Deletes a response that must not be stored, unless it has the record of a decision.
+    /// Deletes a response that must not be stored, except for the records of its decisions.
     private func discard(_ run: Run) async {
         // The user has asked for this deletion, which would otherwise need the scope workflows:manage. If it fails, the
         // workflow deletes itself at the end of its lifetime.

@@ -65,7 +65,7 @@ struct WorkflowErasure: Sendable {
     static let dependents = DurableList<Dependent>("dependents")
     static let reminder = "erase"
 
-    private static let tombstoneLifetime = Duration.hours(2)
+    static let tombstoneLifetime = Duration.hours(2)
     private static let erasuresPerTurn = 2_000
     /// The number of children that a workflow remembers across continue-as-new. Retention removes the older ones.
     private static let rememberedChildren = 5_000
@@ -88,14 +88,13 @@ struct WorkflowErasure: Sendable {
 
     mutating func markDeleted(at now: Timestamp) { deletedAt = now }
 
-    /// Starts to tell the children and dependent grains about the deletion.
-    mutating func begin(_ turn: inout Turn) throws {
-        erasedCount = 0
-        try proceed(&turn)
-    }
+    /// Starts an erasure, which ``proceed(lifetime:_:)`` carries out.
+    mutating func begin() { erasedCount = 0 }
 
     /// Tells the next children and dependent grains about the deletion.
-    mutating func proceed(_ turn: inout Turn) throws {
+    ///
+    /// - Parameter lifetime: The time for which the rest of the workflow is kept when all of them have been told.
+    mutating func proceed(lifetime: Duration, _ turn: inout Turn) throws {
         guard var position = erasedCount.map(Int.init) else { return }
         let childCount = turn.count(of: WorkflowErasure.children)
         let total = childCount + turn.count(of: WorkflowErasure.dependents)
@@ -121,7 +120,7 @@ struct WorkflowErasure: Sendable {
             return try turn.schedule(WorkflowErasure.reminder, at: turn.now)
         }
         erasedCount = nil
-        try keepOnlyTombstone(for: WorkflowErasure.tombstoneLifetime, &turn)
+        try keepOnlyTombstone(for: lifetime, &turn)
     }
 
     /// Forgets the children and dependents, and has the tombstone removed after its lifetime.

@@ -98,7 +98,7 @@ public struct WorkflowGrain: Grain {
             try grain.workflow.erasure.add(command.dependents, isVacant: grain.workflow.isVacant, turn: &turn)
             return NoReply()
         }
-        Reminder(WorkflowErasure.reminder) { grain, turn in try grain.workflow.erasure.proceed(&turn) }
+        Reminder(WorkflowErasure.reminder) { grain, turn in try grain.continueErasure(&turn) }
         Reminder(retentionReminder) { grain, turn in try grain.expire(&turn) }
         Reminder(idleReminder) { grain, turn in try grain.expireIfIdle(&turn) }
         Reminder(lifetimeReminder) { grain, turn in try grain.discard(&turn) }

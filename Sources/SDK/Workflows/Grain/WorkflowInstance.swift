@@ -125,6 +125,16 @@ struct WorkflowInstance: Sendable {
     /// Stores the reason for a cancellation while the function is still compensating.
     mutating func recordCancellation(reason: String) { error = WorkflowInstance.shortened(reason) }
 
+    /// Removes everything that the function of a finished workflow has returned or set.
+    mutating func removeResults() {
+        if output != nil { output = .empty }
+        if error != nil { error = "The workflow's data was deleted." }
+        inputDigest = ""
+        customStatus = nil
+        queryValues = [:]
+        searchAttributes = [:]
+    }
+
     /// The way in which a workflow ends.
     enum Ending {
         case completed(Payload)

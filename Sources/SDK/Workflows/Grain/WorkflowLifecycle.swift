@@ -201,7 +201,9 @@ extension WorkflowGrain {
     /// Deletes a finished run, so that a new run can have its id.
     private mutating func discardFinishedRun(_ turn: inout Turn) throws {
         // Readers and workers cache the written entries of an id, so they must never be replaced.
-        guard turn.count(of: DurableList<JSONDocument>.written) == 0 else { throw WorkflowGrain.idInUse(turn.key) }
+        guard turn.count(of: DurableList<JSONDocument>.written) == 0, !workflow.erasure.isDeleted else {
+            throw WorkflowGrain.idInUse(turn.key)
+        }
         // The approval log stays, so that a requester cannot remove the record of a decision.
         turn.removeAll(from: .journal)
         turn.cancelReminder(WorkflowGrain.retentionReminder)
@@ -286,8 +288,7 @@ extension WorkflowGrain {
         execution.supervisor.stop()
         try execution.steps.abandon(reason: "The parent workflow has ended.", in: workflow, turn: &turn)
         turn.cancelReminder(WorkflowExecution.reminder)
-        let retention = turn.workflows.latest(workflow.name)?.retention ?? turn.workflows.retention
-        try turn.schedule(WorkflowGrain.retentionReminder, at: turn.now.advanced(by: retention))
+        try turn.schedule(WorkflowGrain.retentionReminder, at: turn.now.advanced(by: retention(turn)))
         try workflow.releaseScheduleQuota(&turn)
         try workflow.permit.release(&turn)
         if !workflow.erasure.isDeleted { try workflow.notifier.notifyOfEnd(&turn) }
@@ -389,12 +390,41 @@ extension WorkflowGrain {
         }
         if workflow.parent == nil, !workflow.runID.isEmpty { try workflow.notifier.notifyOfDeletion(&turn) }
         try becomeTombstone(&turn)
-        try workflow.erasure.begin(&turn)
+        try beginErasure(&turn)
     }
 
-    /// Deletes a workflow at its user's request, unless it has the record of a decision.
+    /// Deletes a workflow at its user's request.
+    ///
+    /// A requester must not remove the record of a decision. A workflow that has one keeps its owner, its status and
+    /// its approval log until its retention ends.
     mutating func discard(_ turn: inout Turn) throws {
-        if try turn.latestDecisions().isEmpty { try delete(&turn) }
+        guard try turn.mayHaveDecisions() else { return try delete(&turn) }
+        guard !workflow.erasure.isDeleted else { return }
+        workflow.erasure.markDeleted(at: turn.now)
+        if workflow.isRunning { try finish(.cancelled(reason: nil), &turn) }
+        try workflow.notifier.notifyOfDeletion(&turn)
+        try removeHistory(&turn)
+        workflow.removeResults()
+        workflow.approvals.endExecution()
+        execution.inbox = SignalInbox()
+        execution = execution.successor()
+        try beginErasure(&turn)
+    }
+
+    private mutating func beginErasure(_ turn: inout Turn) throws {
+        workflow.erasure.begin()
+        try continueErasure(&turn)
+    }
+
+    /// Tells the next children and dependent grains about the deletion.
+    mutating func continueErasure(_ turn: inout Turn) throws {
+        // A workflow that keeps its decisions is not vacant.
+        let lifetime = workflow.isVacant ? WorkflowErasure.tombstoneLifetime : retention(turn)
+        try workflow.erasure.proceed(lifetime: lifetime, &turn)
+    }
+
+    private func retention(_ turn: Turn) -> Duration {
+        turn.workflows.latest(workflow.name)?.retention ?? turn.workflows.retention
     }
 
     private mutating func becomeTombstone(_ turn: inout Turn) throws {
@@ -405,13 +435,19 @@ extension WorkflowGrain {
     }
 
     private mutating func removeContents(_ turn: inout Turn) throws {
-        try turn.releaseBlobs()
-        turn.removeAll(from: .journal)
-        turn.removeAll(from: DurableList<JSONDocument>.written)
+        try removeHistory(&turn)
         if turn.count(of: .approvals) > 0 {
             turn.removeAll(from: .approvals)
             try turn.append(.erased, to: .approvals)
         }
+        vacate()
+    }
+
+    /// Removes the journal, the written entries and their blobs, and cancels the workflow's reminders.
+    private func removeHistory(_ turn: inout Turn) throws {
+        try turn.releaseBlobs()
+        turn.removeAll(from: .journal)
+        turn.removeAll(from: DurableList<JSONDocument>.written)
         let reminders = [
             WorkflowGrain.retentionReminder, WorkflowGrain.idleReminder, WorkflowGrain.lifetimeReminder,
             WorkflowExecution.reminder,
@@ -419,7 +455,6 @@ extension WorkflowGrain {
         for reminder in reminders {
             turn.cancelReminder(reminder)
         }
-        vacate()
     }
 
     /// Handles the deletion of a parent, or of the grain that started this internal workflow.
