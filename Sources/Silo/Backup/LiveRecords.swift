@@ -53,8 +53,9 @@ struct LiveRecords {
         }
     }
 
-    /// Omits the dead letters of failed tasks. They quote their tasks, whose workflows may have been deleted since.
+    /// Omits the dead letters of failed tasks and of built-in grains. They quote data that may have been deleted since.
     private static func keeps(deadLetter record: ProducerRecord, codec: RecordCodec) async throws -> Bool {
+        if record.headers.contains(where: { $0.name == DeadLetters.builtInHeader }) { return false }
         do throws(AvroError) {
             return try await !codec.decode(DeadLetter.self, from: record.value ?? []).isOfFailedTask
         } catch {

@@ -14,6 +14,8 @@ package struct BatchOrigin: Sendable {
     package var codec: any RecordCoding
     /// The identity of turns that handle an event from a stream.
     package var serviceIdentity = Caller.anonymous
+    /// The grain types that are part of Orchestra.
+    package var builtInTypes: Set<GrainType> = []
 
     package init(
         partition: Int32, partitioner: Partitioner, nodeID: String, limits: GrainLimits, codec: any RecordCoding
@@ -23,6 +25,18 @@ package struct BatchOrigin: Sendable {
         self.nodeID = nodeID
         self.limits = limits
         self.codec = codec
+    }
+}
+
+extension BatchOrigin {
+    /// Creates the origin that a silo's partitions start from. Each of them then sets its own number.
+    init(_ configuration: SiloConfiguration, catalog: GrainCatalog, partitioner: Partitioner, codec: any RecordCoding) {
+        self.init(
+            partition: 0, partitioner: partitioner, nodeID: configuration.nodeID, limits: configuration.limits,
+            codec: codec)
+        serviceIdentity = configuration.serviceIdentity
+        // Only built-in grains have an access policy.
+        builtInTypes = Set(catalog.kinds.filter { $0.value.environment.options.access != nil }.keys)
     }
 }
 

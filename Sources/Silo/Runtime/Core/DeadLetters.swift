@@ -9,6 +9,9 @@ package import OrchestraRecords
 /// Each dead letter contains the record's origin, the error, the number of attempts and the start of the payload. The
 /// headers repeat the metadata for consumers that do not have the schema.
 package struct DeadLetters: Sendable {
+    /// The header that marks the dead letter of an input that a built-in grain has failed to handle.
+    package static let builtInHeader = "orchestra.built-in"
+
     package private(set) var records: [ProducerRecord] = []
     package private(set) var reasons: [(code: String, reason: String)] = []
     private let origin: BatchOrigin
@@ -61,6 +64,9 @@ package struct DeadLetters: Sendable {
             DeadLetters.header("orchestra.node", letter.node),
         ]
         if let grain { headers.append(DeadLetters.header("orchestra.grain", grain.description)) }
+        if let grain, origin.builtInTypes.contains(grain.type) {
+            headers.append(DeadLetters.header(DeadLetters.builtInHeader, "true"))
+        }
         records.append(
             ProducerRecord(
                 topic: Topics.deadLetters, partition: origin.partition, key: key,

@@ -286,9 +286,7 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
             makeProducer: { id throws(KafkaError) in try log.makeProducer(id) })
         var context = PartitionContext(
             catalog: catalog,
-            origin: BatchOrigin(
-                partition: 0, partitioner: partitioner, nodeID: configuration.nodeID,
-                limits: configuration.limits, codec: codec),
+            origin: BatchOrigin(configuration, catalog: catalog, partitioner: partitioner, codec: codec),
             log: log, makeSink: sharedProducer.makeSink,
             generation: configuration.generation, transactionalID: configuration.transactionalID,
             fencing: fencing,
@@ -316,7 +314,6 @@ package actor Silo: Service, GrainCallHandler, SiloActor {
             }
         }
         context.blobStore = configuration.blobStore
-        context.origin.serviceIdentity = configuration.serviceIdentity
         context.tenantUsage = { [weak self] tenant in
             let runtimes = self?.assumeIsolated { $0.runtimes } ?? []
             return runtimes.reduce(StoredSize()) { sum, runtime in
