@@ -413,14 +413,20 @@ class TestProvenance(ChannelCase):
         assert self.boss.get(path)["effects"] == []
         assert [effect["target"] for effect in self.boss.get(f"{path}?fork=true")["effects"]] == ["raise"]
 
-    def test_store_false_keeps_the_record_of_a_decision(self):
-        body = {"model": "clerk", "input": "raise recorded 500", "store": False}
+    def test_store_false_keeps_only_the_record_of_a_decision(self):
+        body = {"model": "clerk", "instructions": "Vb7Tq2Lm9", "input": "raise recorded 500", "store": False}
         with concurrent.futures.ThreadPoolExecutor() as pool:
             response = pool.submit(self.ada.call, "POST", "/v1/responses", body)
             request = pending(self.lead)
             assert decide(self.lead, request["id"]) == 200
             assert response.result()["status"] == "completed"
-        assert len(self.boss.get(f"/v1/workflows/{request['workflowId']}/decisions")["decisions"]) == 1
+        id = request["workflowId"]
+        assert self.boss.get(f"/v1/workflows/{id}")["steps"] == []
+        assert "Vb7Tq2Lm9" not in backup_contents(self.cluster)
+        sequel = {"model": "clerk", "input": "hello", "previous_response_id": id}
+        assert self.ada.send("POST", "/v1/responses", sequel)[0] == 404
+        assert self.boss.send("POST", f"/v1/workflows/{id}/reset", {"to": "model 1"})[0] in range(400, 500)
+        assert len(self.boss.get(f"/v1/workflows/{id}/decisions")["decisions"]) == 1
 
     # Revocation
 
@@ -540,6 +546,20 @@ class TestProvenance(ChannelCase):
         self.boss.call("DELETE", f"/v1/workflows/{id}")
         assert "Hn4Qz8Wk2" not in backup_contents(self.cluster)
 
+    def test_a_backup_omits_the_dead_letter_of_a_conflicting_start(self):
+        operator = key_user(self.cluster, "watcher", "cluster:read")
+
+        def race():
+            id = f"race-{time.monotonic_ns()}"
+            with concurrent.futures.ThreadPoolExecutor(8) as pool:
+                for number in range(8):
+                    pool.submit(self.ada.try_start, "Tagged", {"attributes": {}, "padding": f"Zk3Wp{number}"}, id=id)
+            return f"~{self.tenant}~race-" in str(operator.get("/v1/dead-letters"))
+
+        eventually("a start has lost its race", race)
+        self.boss.finish(self.boss.call("DELETE", "/v1/users/ada")["workflowId"])
+        assert "Zk3Wp" not in backup_contents(self.cluster)
+
     def test_a_new_conversation_can_reuse_the_message_ids_of_a_deleted_one(self):
         for _ in range(2):
             assert "event: answer" in say(self.ada, "chat", "scribe", "hello", message="1")
@@ -567,18 +587,33 @@ class TestProvenance(ChannelCase):
 
     @pytest.mark.parametrize("id", ["a" * 485, "sign\u0600", "a/1", "a#1@b"], ids=["long", "joining", "slash", "marks"])
     def test_every_workflow_id_gives_an_approval_that_can_be_decided(self, id):
-        self.ada.start("ask-approval", {"details": "A refund."}, id=id)
+        # Only trusted code can choose most of these ids.
+        start = json.dumps({"workflow": "ask-approval", "input": {"text": '{"details": "A refund."}', "isJSON": True}})
+        self.cluster.command("call", f"workflow/~{self.tenant}~{id}", "Start", start, "--command")
         assert decide(self.lead, pending(self.lead)["id"]) == 200
 
     def test_a_user_cannot_choose_an_id_that_is_displayed_as_another(self):
-        for id in ("invoice\n17", " invoice", "invoice ", "invoice  17", "invoice\u00a017", "pay\x01", "pay\u202e"):
+        spaces = ("invoice\n17", " invoice", "invoice ", "invoice 17", "invoice\u00a017")
+        for id in (*spaces, "pay\x01", "pay\u202e", "p\u200bay", "p\u0430y"):
             assert self.ada.try_start("ask-approval", {"details": "A refund."}, id=id)[0] == 400, id
         assert self.ada.send("POST", "/v1/conversations/chat%0A1", {"agent": "scribe", "text": "Hi."})[0] == 400
-        assert self.ada.try_start("ask-approval", {"details": "A refund."}, id="invoice 17")[0] == 202
 
     def test_the_id_of_an_approval_needs_no_escaping(self):
-        self.ada.start("ask-approval", {"details": "A refund."}, id="plain")
+        for id in ("big/3?", "big#", "%62ig", "..", "-x", "$(id)", "a;b", "a'b", "a*"):
+            assert self.ada.try_start("ask-approval", {"details": "A refund."}, id=id)[0] == 400, id
+        self.ada.start("ask-approval", {"details": "A refund."}, id="Order_7-a:ada+b@example.com".ljust(485, "a"))
         assert self.lead.send("POST", f"/v1/approvals/{pending(self.lead)['id']}", {"decision": "approve"})[0] == 200
+
+    def test_the_command_line_shows_a_whole_request(self):
+        details = f"{'A small refund. ' * 10}\nRequest other/0\nPay 99\u200b9900."
+        id = self.ada.start("ask-approval", {"details": details, "approvers": "console"})
+        approver = self.user("lea", DECIDE, ["console"])
+        assert decide(approver, pending(approver)["id"]) == 200
+        self.boss.call("POST", f"/v1/workflows/{id}/reset", {"to": "approve"})
+        pending(approver)
+        output = self.cluster.command("workflow", "approvals", "--approvers", "console")
+        assert r"Pay 99\u200b9900." in output and "\nRequest other/0" not in output
+        assert "Requester: ada" in output and "Contributors: boss" in output and "approved by lea" in output
 
     def test_half_a_surrogate_pair_does_not_break_a_chat(self):
         body = {"model": "scribe", "messages": [{"role": "user", "content": "cut \ud83d"}]}
