@@ -24,6 +24,10 @@ MAXIMUM_MEMORY_GROWTH = 400 << 20
 # Normalizing this text sorts its marks, which takes Swift quadratic time.
 MARKS = "\u0301" * 30_000 + "\u0316" * 30_000
 
+# Foundation's decoder traps on these texts.
+LONG_NUMBER = f"1{'0' * 200}e-182"
+OPEN_ARRAYS = "[" * 513
+
 # A value of type bytes is sent as it is.
 HOSTILE_IDS = [
     "a" * 513, "é" * 1_500, "../../etc/passwd", "a/0", "a.0", "a#1@b", "~other~a", "~", "~~", "a\u0600", "a\0b", " ",
@@ -41,6 +45,8 @@ HOSTILE_VALUES = {
     "combining marks in a name": json.dumps({MARKS: 0, "a": 0}),
     "combining marks in JSON in a string": json.dumps(json.dumps({MARKS: 0})),
     "a huge number": "9" * 100_000,
+    "a long number with an exponent": LONG_NUMBER,
+    "open arrays in a string": json.dumps(OPEN_ARRAYS),
 }
 VALUE = "$VALUE"
 # These requests have a value that only the input of a workflow contains.
@@ -112,6 +118,17 @@ class TestHostileInput(ChannelCase):
         assert self.cluster.pids() == self.pids, "A node has crashed."
         bystander = self.user("ada")
         assert bystander.finish(bystander.start("Tagged", {"attributes": {}}))["status"] == "completed"
+
+    def test_json_that_a_silo_or_a_worker_decodes_later_crashes_neither(self):
+        ada = self.user("ada")
+        message = f'{{"id": "a", "text": "a", "attachments": [{{"url": "https://a.b/c", "size": {LONG_NUMBER}}}]}}'
+        for text in (message, OPEN_ARRAYS):
+            id = ada.start("conversation", {"agent": "clerk"})
+            ada.call("POST", f"/v1/workflows/{id}/signals/message", text)
+        for arguments in (f'{{"counter": "a", "amount": {LONG_NUMBER}}}', OPEN_ARRAYS):
+            id = ada.start("conversation", {"agent": "clerk", "input": f"use raise {arguments}"})
+            assert ada.finish(id)["status"] == "completed"
+        assert self.cluster.pids() == self.pids, "A node has crashed."
 
     def test_a_header_with_many_combining_marks_is_refused(self):
         headers = {"Origin": ("a" + "\u0301" * 31).encode()}

@@ -46,13 +46,14 @@ enum JSONCoder {
         Bytes(try encoder.encode(value))
     }
 
-    /// Decodes a value. Throws the same errors as `JSONDecoder`.
+    /// Decodes a value. Throws the errors of `JSONDecoder` and of ``DecoderLimits``.
     static func decode<Value: Decodable>(_ type: Value.Type, from text: Bytes) throws -> Value {
         // Foundation would read such a text as UTF-16 or UTF-32, which the gateway's limits do not recognize as JSON.
         guard !text.prefix(4).contains(0), !text.starts(with: [0xFE, 0xFF]), !text.starts(with: [0xFF, 0xFE]) else {
             throw DecodingError.dataCorrupted(
                 DecodingError.Context(codingPath: [], debugDescription: "The text is not UTF-8."))
         }
+        try text.withUnsafeBufferPointer(DecoderLimits.check)
         let text = CombiningMarks.limited(inJSON: text)
         guard text.count >= largeTextSize else { return try decoder.decode(type, from: Data(text)) }
         let decoder = makeDecoder()
