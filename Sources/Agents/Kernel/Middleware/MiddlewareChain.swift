@@ -23,10 +23,25 @@ package struct MiddlewareSubject: Codable, Sendable {
         self.request = request
     }
 
+    /// The value as middleware sees it, with the arguments of its call in their normal form.
+    fileprivate var normalized: MiddlewareSubject {
+        guard !call.name.isEmpty else { return self }
+        var subject = self
+        subject.call.arguments = MiddlewareSubject.normalized(arguments: call.arguments)
+        return subject
+    }
+
+    /// Returns JSON without optional white space, escapes and exponents, which could hide a value from a reader.
+    fileprivate static func normalized(arguments: String) -> String {
+        guard !arguments.isEmpty else { return "{}" }
+        // No tool accepts arguments that are not valid JSON.
+        return (try? JSONValue(parsing: arguments))?.withPlainIntegers.jsonText ?? arguments
+    }
+
     /// Returns the text that an approver sees.
     fileprivate func details(at stage: Middleware.Stage) -> String {
         switch stage {
-        case .toolCall: call.arguments
+        case .toolCall: MiddlewareSubject.normalized(arguments: call.arguments)
         case .modelRequest: requestDetails
         case .input, .toolResult, .output: MiddlewareSubject.describe(content.parts)
         }
@@ -49,6 +64,25 @@ package struct MiddlewareSubject: Codable, Sendable {
 
     private static func describe(_ parts: [ContentPart]) -> String {
         parts.compactMap { $0.text ?? $0.attachment.map { "[\($0.label)]" } }.joined(separator: "\n")
+    }
+}
+
+extension JSONValue {
+    /// The value with digits in place of whole numbers such as `1e6`.
+    fileprivate var withPlainIntegers: JSONValue {
+        switch self {
+        case .null, .bool, .string: return self
+        case .array(let elements): return .array(elements.map(\.withPlainIntegers))
+        case .object(let members): return .object(members.map { ($0.name, $0.value.withPlainIntegers) })
+        case .number(let text):
+            guard let exponent = text.firstIndex(where: \.isLetter), let integer = integerValue else { return self }
+            // The conversion uses a `Double`, and has rounded the number if any digit has changed.
+            func significantDigits(_ digits: Substring) -> [Character] {
+                Array(digits.filter(\.isNumber).drop { $0 == "0" }.reversed().drop { $0 == "0" })
+            }
+            guard significantDigits(text[..<exponent]) == significantDigits("\(integer)") else { return self }
+            return .integer(integer)
+        }
     }
 }
 
@@ -117,7 +151,7 @@ extension Kernel {
         for middleware in chain.dropFirst(chain.firstIndex { $0.name == first } ?? 0) where outcome.verdict == .proceed
         {
             var record = MiddlewareDecision(middleware: middleware.name, stage: stage, decision: .allowed)
-            switch try await middleware.decide(outcome.subject, context) {
+            switch try await middleware.decide(outcome.subject.normalized, context) {
             case .allow: break
             case .change(let changed):
                 outcome.subject = changed
@@ -139,9 +173,12 @@ extension Kernel {
                 let approval = MiddlewareApproval(
                     middleware: middleware.name, approvers: approvers, timeout: timeout,
                     details: outcome.subject.details(at: stage))
-                let isApproved = approvals.contains {
-                    $0.middleware == approval.middleware && $0.approvers == approvers
-                        && $0.details.hasSameBytes(as: approval.details)
+                let isApproved = approvals.contains { granted in
+                    // An approver's edit can have any spelling.
+                    let details =
+                        stage == .toolCall ? MiddlewareSubject.normalized(arguments: granted.details) : granted.details
+                    return granted.middleware == approval.middleware && granted.approvers == approvers
+                        && details.hasSameBytes(as: approval.details)
                 }
                 record.decision = isApproved ? .approved : .approvalRequired
                 if !isApproved { outcome.verdict = .needsApproval(approval: approval) }

@@ -172,6 +172,23 @@ import Testing
         #expect(answer.contains("Too much."))
     }
 
+    @Test(arguments: [#"{ "\u0063ents": 99 }"#, #"{"cents":0.99e2}"#])
+    func middlewareAndItsApproversSeeNormalizedArguments(arguments: String) async throws {
+        let (cluster, chat) = try await start(
+            .toolCall("ask") { call, _ in
+                call.arguments.contains(#""cents":99"#)
+                    ? .requireApproval(approvers: "lead", timeout: .hours(1)) : .allow
+            })
+        try await confirmation { isAsked in
+            _ = try await chat.send(arguments) { event in
+                guard case .approvalRequested(let request) = event else { return }
+                isAsked()
+                #expect(request.details == #"{"cents":99}"#)
+                try await cluster.client.submitApproval(request, Approval(isApproved: true, edited: #"{"cents": 990}"#))
+            }
+        }
+    }
+
     @Test func withholdsInputThatWasRejectedAfterAHandoff() async throws {
         let model = ScriptedModel(answering: { request in
             let isTriage = request.messages[0].content == "triage"
