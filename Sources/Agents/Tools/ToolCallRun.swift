@@ -187,8 +187,7 @@ struct ToolCallRun {
                     ToolResult(outcome: .unknown, content: "\(error)"), named: "the error of \(step)")
                 let answer: Approval
                 do {
-                    answer = try await requestResolution(
-                        of: otherCall?.arguments ?? call.arguments, error: shown.content.text, step: step)
+                    answer = try await requestResolution(of: otherCall, error: shown.content.text, step: step)
                 } catch let error as OrchestraError {
                     return .unknown("No operator could be asked. \(error.message)")
                 }
@@ -249,14 +248,20 @@ struct ToolCallRun {
         }
     }
 
-    /// Asks a group that has approved the call, or else the operators, what became of the call with the given
-    /// arguments.
-    private func requestResolution(of arguments: String, error: String, step: String) async throws -> Approval {
+    /// Asks a group that has approved the call, or else the operators, what became of this call or of another one.
+    private func requestResolution(of otherCall: ToolTask.OtherCall?, error: String, step: String) async throws
+        -> Approval
+    {
+        var details = call.arguments
+        // Channels shorten the error, so the details must have every call that an answer can affect.
+        if let earlier = otherCall?.arguments, !earlier.hasSameBytes(as: call.arguments) {
+            details = "\(earlier)\n\nA retry runs this call instead:\n\(call.arguments)"
+        }
         // A retry runs under all approvals, so the requester may answer only if none of them excludes the requester.
         let strictGroup = approvals.last { $0.rule == .requesterMayReject }?.approvers ?? middlewareApprovers
         let lenientGroup = approvals.last { $0.rule == .requesterMayApprove }?.approvers
         let content = ApprovalContent(
-            title: "It is unknown whether this was done: \(call.name).", details: arguments,
+            title: "It is unknown whether this was done: \(call.name).", details: details,
             unknownOutcome: error.truncated(toBytes: 2_000))
         return try await context.requestApproval(
             content, approvers: strictGroup ?? lenientGroup ?? ToolCallRun.defaultResolvers,

@@ -303,7 +303,9 @@ import Testing
         try await cluster.advance(by: .zero)
         let requests = try await cluster.client.pendingApprovals().requests
         let secondRequest = try #require(requests.first { $0.workflowID == second.id })
-        #expect(secondRequest.details == firstRequest.details)
+        let lines = secondRequest.details.split(separator: "\n").map(String.init)
+        #expect(lines.first == firstRequest.details)
+        #expect(lines.last == #"{"account":"a","failsToReconcile":true}"#, "A retry would run this call.")
         try await cluster.client.submitApproval(secondRequest, Approval(resolution: .happened))
         #expect(try await outcomes(of: second.id, in: cluster) == [.failed], "Only the first call has run.")
         try await cluster.client.submitApproval(firstRequest, Approval(resolution: .happened))
