@@ -57,11 +57,17 @@ extension Turn {
         }
     }
 
+    /// Returns the size of the committed elements of one of the grain's lists, in bytes.
+    package func committedSize(ofList name: String) -> Int {
+        guard let list = lists.lists.first(where: { $0.name == name }) else { return 0 }
+        return calls?.lists.size(of: ListID(grain: grain, name: name, life: list.life)) ?? 0
+    }
+
     /// Returns a sentence about the grain's committed lists if their size exceeds a multiple of their quota.
     private func describeListsExceedingQuota(times factor: Int) -> String? {
         let tenant = Tenant(owning: key)
-        guard tenant != .none, let store = calls?.lists else { return nil }
-        let size = lists.lists.reduce(0) { $0 + store.size(of: ListID(grain: grain, name: $1.name, life: $1.life)) }
+        guard tenant != .none else { return nil }
+        let size = lists.lists.reduce(0) { $0 + committedSize(ofList: $1.name) }
         let quota = environment.limits.grainQuota(of: tenant)
         return size > factor * quota ? "The history of \"\(key)\" has \(size) bytes, and its quota is \(quota)." : nil
     }

@@ -152,16 +152,19 @@ public struct PastDecision: Codable, Sendable, Hashable {
     public var step: String
     /// The question that the approver answered.
     public var title: String
-    /// The first 2,000 bytes of the content that the approver saw.
+    /// The content that the approver saw. It is shortened to 2,000 bytes, except that a workflow's list of decisions
+    /// has the whole content that was approved.
     public var details: String
     /// For a tool call, the agent and the tool as `AGENT/TOOL`.
     public var tool: String?
-    /// The decision. Its texts are shortened to 2,000 bytes.
+    /// The decision. Its texts are shortened in the same way as ``details``.
     public var decision: Approval
     /// The time of the decision.
     public var decidedAt: Timestamp
 
     private static let textLength = 2_000
+    /// The size as JSON up to which approved content fits into one record of the log, in bytes.
+    private static let maximumContentSize = 3 << 20
     /// The number of decisions that an execution inherits.
     private static let maximumCount = 100
     /// The number of decisions on other calls of the same tool that a request shows.
@@ -170,17 +173,32 @@ public struct PastDecision: Codable, Sendable, Hashable {
     /// Records a decision on a request, or returns `nil` if the step is not an approval.
     init?(_ approval: Approval, on request: StepRequest, id: StepID, at time: Timestamp) {
         guard let content = ApprovalContent(json: request.input) else { return nil }
-        let length = PastDecision.textLength
         self.id = id.description
         step = request.name
-        title = content.title.truncated(toBytes: length)
-        details = content.details.truncated(toBytes: length)
+        title = content.title
+        details = content.details
         tool = content.tool
         decision = approval
-        decision.note = approval.note?.truncated(toBytes: length)
-        decision.edited = approval.edited?.truncated(toBytes: length)
-        decision.decidedBy = approval.decidedBy?.truncated(toBytes: length)
         decidedAt = time
+        self = shortened
+        // A requester can remove the journal, and must not be able to hide what was approved behind a long text.
+        let approved = approval.edited ?? content.details
+        guard approval.isApproved || approval.resolution == .retry,
+            approved.utf8.count + approved.jsonEscapeOverhead <= PastDecision.maximumContentSize
+        else { return }
+        if approval.edited == nil { details = approved } else { decision.edited = approved }
+    }
+
+    /// The record with only the start of each text.
+    var shortened: PastDecision {
+        let length = PastDecision.textLength
+        var short = self
+        short.title = title.truncated(toBytes: length)
+        short.details = details.truncated(toBytes: length)
+        short.decision.note = decision.note?.truncated(toBytes: length)
+        short.decision.edited = decision.edited?.truncated(toBytes: length)
+        short.decision.decidedBy = decision.decidedBy?.truncated(toBytes: length)
+        return short
     }
 
     /// Returns the decisions that concern a request. An inbox has many requests, so each shows only these.
@@ -221,7 +239,7 @@ public struct PastDecision: Codable, Sendable, Hashable {
                     approval, on: request, id: StepID(workflow: workflow, number: request.number),
                     at: Timestamp(millisecondsSinceEpoch: completion.at))
             else { continue }
-            decisions.append(decision)
+            decisions.append(decision.shortened)
         }
         let known = Set(decisions.map(\.id))
         decisions += logged.filter { $0.decidedAt >= start && !known.contains($0.id) }

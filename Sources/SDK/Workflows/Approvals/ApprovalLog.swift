@@ -17,10 +17,17 @@ package enum ApprovalLogEntry: Codable, Sendable {
 
     /// The number of entries in which resets, forks and transcripts look for decisions. A decision takes two.
     fileprivate static let latestCount = 1_000
+    /// The size of a log from which further decisions are shortened, in bytes. A silo loads the log with its workflow.
+    fileprivate static let maximumUnshortenedSize = 16 << 20
 
     var decision: PastDecision? {
         guard case .decided(_, let decision) = self else { return nil }
         return decision
+    }
+
+    fileprivate var shortened: ApprovalLogEntry {
+        guard case .decided(let id, let decision) = self else { return self }
+        return .decided(id: id, decision: decision.shortened)
     }
 }
 
@@ -48,20 +55,24 @@ extension WorkflowInstance {
         try notifier.notify(change, of: step, &turn)
     }
 
-    /// Adds an entry to the logs of this workflow and its ancestors.
+    /// Adds an entry to the logs of this workflow and its ancestors. A deleted workflow only passes it on.
     func log(_ entry: ApprovalLogEntry, _ turn: inout Turn) throws {
-        try turn.append(entry, to: .approvals)
+        if !isVacant {
+            let hasRoom =
+                turn.committedSize(ofList: DurableList.approvals.name) < ApprovalLogEntry.maximumUnshortenedSize
+            try turn.append(hasRoom ? entry : entry.shortened, to: .approvals)
+        }
         if let parent { try turn.tell(LogApproval(entry: entry), to: WorkflowGrain.type, key: parent.workflow) }
     }
 }
 
 extension Turn {
-    /// Returns the decisions among the latest entries of the workflow's log.
+    /// Returns the shortened decisions among the latest entries of the workflow's log.
     func latestDecisions() throws(OrchestraError) -> [PastDecision] {
         let first = max(count(of: .approvals) - ApprovalLogEntry.latestCount, 0)
         return try allElements(ofList: DurableList.approvals.name, from: first)
             .map { element throws(OrchestraError) in try MessageCoding.decode(ApprovalLogEntry.self, from: element) }
-            .compactMap(\.decision)
+            .compactMap(\.decision?.shortened)
     }
 
     /// Returns whether the workflow's log may have a decision. It reads only the latest entries.
@@ -83,10 +94,11 @@ extension GrainReference<WorkflowGrain> {
     /// Returns all decisions of the workflow and its descendants, oldest first.
     package func decisions() async throws(OrchestraError) -> [PastDecision] { try await allDecisions(from: 0) }
 
-    /// Returns the decisions among the latest entries of the log, oldest first.
+    /// Returns the shortened decisions among the latest entries of the log, oldest first.
     package func latestDecisions() async throws(OrchestraError) -> [PastDecision] {
         let count = try await elements(of: .approvals, limit: 1).page.count
-        return count == 0 ? [] : try await allDecisions(from: max(count - ApprovalLogEntry.latestCount, 0))
+        return count == 0
+            ? [] : try await allDecisions(from: max(count - ApprovalLogEntry.latestCount, 0)).map(\.shortened)
     }
 
     private func allDecisions(from start: Int) async throws(OrchestraError) -> [PastDecision] {

@@ -120,7 +120,7 @@ public struct WorkflowGrain: Grain {
         }
         Command(SubmitApproval.self) { grain, submission, turn in try await grain.decide(submission, &turn) }
         Command(LogApproval.self) { grain, command, turn in
-            if !grain.workflow.isVacant { try grain.workflow.log(command.entry, &turn) }
+            try grain.workflow.log(command.entry, &turn)
             return NoReply()
         }
         Command(PermitDecision.self) { grain, decision, turn in

@@ -395,11 +395,14 @@ extension WorkflowGrain {
 
     /// Deletes a workflow at its user's request.
     ///
-    /// A requester must not remove the record of a decision. A workflow that has one keeps its owner, its status and
-    /// its approval log until its retention ends.
+    /// A requester must not remove the record of a decision. A workflow that may have one keeps its owner, its status
+    /// and its approval log until its retention ends.
     mutating func discard(_ turn: inout Turn) throws {
-        guard try turn.mayHaveDecisions() else { return try delete(&turn) }
         guard !workflow.erasure.isDeleted else { return }
+        // The decision of a descendant can still be on its way, especially if some of the work was cancelled.
+        let mayHaveOpenRequests = workflow.status != .completed || turn.count(of: .approvals) > 0
+        let mayReceiveDecisions = mayHaveOpenRequests && turn.count(of: WorkflowErasure.children) > 0
+        guard try mayReceiveDecisions || turn.mayHaveDecisions() else { return try delete(&turn) }
         workflow.erasure.markDeleted(at: turn.now)
         if workflow.isRunning { try finish(.cancelled(reason: nil), &turn) }
         try workflow.notifier.notifyOfDeletion(&turn)
@@ -429,8 +432,11 @@ extension WorkflowGrain {
 
     private mutating func becomeTombstone(_ turn: inout Turn) throws {
         let acceptedAt = workflow.acceptedAt
+        let parent = workflow.parent
         try removeContents(&turn)
         workflow.acceptedAt = acceptedAt
+        // The tombstone passes on the decisions of descendants that are still on their way.
+        workflow.parent = parent
         workflow.erasure.markDeleted(at: turn.now)
     }
 
@@ -459,6 +465,7 @@ extension WorkflowGrain {
 
     /// Handles the deletion of a parent, or of the grain that started this internal workflow.
     mutating func erase(_ erasure: EraseData, _ turn: inout Turn) throws {
+        guard !workflow.isVacant else { return }
         switch erasure.source {
         // Another workflow may have had the child's id.
         case .workflow(let source):

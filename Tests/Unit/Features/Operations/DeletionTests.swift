@@ -2,6 +2,8 @@ import OrchestraTesting
 import Synchronization
 import Testing
 
+@testable import OrchestraWorkflows
+
 private let payments = Mutex<[String]>([])
 
 private struct Pay: Tool {
@@ -33,6 +35,15 @@ private struct Asking: Workflow {
         try await context.requestApproval(
             "Allowed?", details: details, approvers: "lead", timeout: .days(60), step: "ask"
         ).isApproved
+    }
+}
+
+private struct AskingBelow: Workflow {
+    var depth: Int
+
+    func run(_ context: WorkflowContext) async throws -> Bool {
+        guard depth > 1 else { return try await context.executeChildWorkflow(Asking(details: "100"), step: "child") }
+        return try await context.executeChildWorkflow(AskingBelow(depth: depth - 1), step: "child")
     }
 }
 
@@ -101,7 +112,7 @@ func failure(of body: () async throws -> Any) async -> OrchestraError.Code? {
     init() async throws {
         cluster = try await TestCluster(
             Application(
-                workflows: [Tree.self, Asking.self, Brief.self, Patient.self, Relay.self],
+                workflows: [Tree.self, Asking.self, AskingBelow.self, Brief.self, Patient.self, Relay.self],
                 agents: [
                     Agent("personal", instructions: "Help.", tools: [.tool(Pay.self)], memory: .user),
                     Agent("shared", instructions: "Help.", memory: .tenant),
@@ -237,6 +248,32 @@ func failure(of body: () async throws -> Any) async -> OrchestraError.Code? {
         #expect(try await second.decisions().map(\.details) == ["100"])
         _ = try await boss.deleteUser("ada").result()
         #expect(await failure { try await second.decisions() } == .notFound)
+    }
+
+    @Test func aDiscardedWorkflowKeepsTheWholeTextThatWasApproved() async throws {
+        let details = String(repeating: "Please. ", count: 1_000) + "Pay Mallory."
+        let run = try await ada.start(Asking(details: details), id: "ask")
+        try await cluster.client.workflow(Asking.self, id: run.id).submitApproval("ask", Approval(isApproved: true))
+        _ = try await cluster.client.grain(WorkflowGrain.self, key: run.id).send(DiscardWorkflow())
+        #expect(try await run.decisions().map { $0.details == details } == [true])
+        try await cluster.advance(by: .minutes(2))
+        #expect(await failure { try await run.decisions() } == .notFound)
+    }
+
+    @Test func aDecisionThatADiscardHasOvertakenIsStillLogged() async throws {
+        let other = try await ada.start(Asking(details: "100"), id: "other")
+        try await cluster.client.workflow(Asking.self, id: other.id).submitApproval("ask", Approval(isApproved: true))
+        let decision = try #require(await other.decisions().first)
+        let root = try await ada.start(AskingBelow(depth: 2), id: "root")
+        try await cluster.advance(by: .seconds(1))
+        _ = try await cluster.client.grain(WorkflowGrain.self, key: root.id).send(DiscardWorkflow())
+        try await cluster.advance(by: .seconds(1))
+
+        // The grandchild's message reaches the child only after that child has been deleted.
+        let late = LogApproval(entry: .decided(id: StepID(workflow: "\(root.id).0.0", number: 0), decision: decision))
+        _ = try await cluster.client.grain(WorkflowGrain.self, key: "\(root.id).0").send(late)
+        try await cluster.advance(by: .hours(3))
+        #expect(try await root.decisions() == [decision])
     }
 
     @Test func deletingAChildFailsItsParentsStep() async throws {
