@@ -13,6 +13,8 @@ final class EventDispatcher: Sendable {
     /// The number of pending events above which messages are ignored. Button presses are always accepted, because they
     /// let waiting messages finish.
     private static let maximumPendingEvents = 20_000
+    /// The number of a sender's unfinished events from which the dispatcher no longer looks up their channels.
+    private static let maximumLookupsPerUser = 3
     private static let threadTypes: [JSONValue?] = [10, 11, 12]
 
     /// An event that is ready to be handled.
@@ -106,6 +108,8 @@ final class EventDispatcher: Sendable {
             var message = IncomingMessage(dispatch.data, botID: dispatch.session.botID),
             bot.settings.place(ofServer: message.sender.server) != nil
         else { return nil }
+        let senders = active.withLock { Array($0.values) } + earlier.map(\.sender.id)
+        let unfinishedCount = senders.count { $0 == message.sender.id }
         if message.sender.server != nil {
             // The bot joins a thread only if it is mentioned there, or if it has opened the thread.
             let isJoined = channels.length(of: message.channel) > 0 || earlier.contains { $0.id == message.channel }
@@ -113,12 +117,11 @@ final class EventDispatcher: Sendable {
                 try await bot.query(ChannelState.Read(), of: ChannelState.self, message.channel).binding == nil
             {
                 guard message.mentionsBot else { return nil }
-                message.opensThread = try await !isThread(message.channel)
+                message.opensThread = try await !isThread(message.channel, sendersUnfinishedCount: unfinishedCount)
             }
         }
-        let senders = active.withLock { Array($0.values) } + earlier.map(\.sender.id)
         guard senders.count < EventDispatcher.maximumPendingEvents,
-            senders.count(where: { $0 == message.sender.id }) < EventDispatcher.maximumMessagesPerUser
+            unfinishedCount < EventDispatcher.maximumMessagesPerUser
         else {
             bot.logger.warning(
                 "Ignoring a message, because too many wait for an answer", metadata: ["channel": "\(message.channel)"])
@@ -127,11 +130,12 @@ final class EventDispatcher: Sendable {
         return .message(message)
     }
 
-    private func isThread(_ channel: String) async throws -> Bool {
+    private func isThread(_ channel: String, sendersUnfinishedCount: Int) async throws -> Bool {
         if let known = isThread.withLock({ $0[channel] }) { return known }
+        // All events wait for the lookup, so a flood gets none, and it is not retried. The handler corrects a wrong guess.
+        guard sendersUnfinishedCount < EventDispatcher.maximumLookupsPerUser else { return false }
         var answer = false
         try await bot.attempt("read a channel") {
-            // All events wait for this request, so it is not retried. The handler corrects a wrong guess.
             let json = try await bot.api.send("GET /channels/{}", channel, until: .now)
             answer = EventDispatcher.threadTypes.contains(json["type"])
             isThread.withLock { cache in

@@ -12,7 +12,7 @@ struct MessageHandler: Sendable {
     private static let editInterval = Duration.seconds(1)
     /// The length of one wait for an answer. A wait that times out is repeated, because an approval can take longer.
     private static let answerWaitInterval = Duration.days(60)
-    /// The number of files that are held in memory at a time.
+    /// The number of files of one tenant that are held in memory at a time.
     private static let concurrentDownloads = 4
     private static let threadExistsCode = 160_004
     private static let wrongChannelTypeCode = 50_024
@@ -179,7 +179,7 @@ struct MessageHandler: Sendable {
     }
 
     private func upload(_ file: IncomingMessage.File, as user: GatewayUser) async throws -> Attachment {
-        let queues = (0..<MessageHandler.concurrentDownloads).map(String.init)
+        let queues = (0..<MessageHandler.concurrentDownloads).map { "\(user.caller.tenant ?? "") \($0)" }
         let shortest = queues.min { downloads.length(of: $0) < downloads.length(of: $1) } ?? ""
         return try await downloads.ticket(for: shortest).run {
             let attachment = Attachment(
