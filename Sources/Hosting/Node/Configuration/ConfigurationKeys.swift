@@ -201,8 +201,10 @@ package struct ConfigurationKeys: Sendable {
             + "arrives, for at most 10 seconds. Further tasks wait in their workflows. The default is 1000.")
     let tenantCachedSteps = ConfigurationKey<PerTenant>.perTenant(
         "quota.tenant.cached.steps", example: "15000,acme=100000", usedBy: ["up", "silo"],
-        help: "The number of pending steps that each tenant's workflows may keep in the memory of one silo. Workflows "
-            + "beyond it are replayed when they are needed. The default is 15000.")
+        help:
+            "The number of pending steps that each tenant's workflows may keep in the memory of one silo. Each 16 KiB "
+            + "of inputs and results counts as a step. Workflows beyond it are replayed when they are needed. "
+            + "The default is 15000.")
     package let gatewayListen = ConfigurationKey<HostAndPort>.address(
         "gateway.listen", default: "127.0.0.1:8080", usedBy: ["up", "gateway"],
         help: "The address on which a gateway serves the HTTP API.")
