@@ -184,12 +184,16 @@ struct WorkflowSteps: Sendable {
         -> [HistoryEvent]
     {
         var events: [HistoryEvent] = []
+        var decisionBytes = 0
         // After an outage many steps can be due. The function receives their timeouts in the order of their deadlines.
         for step in pending.expired(at: turn.now) where !exempt.contains(step.number) {
             guard events.count < WorkflowSteps.expiriesPerTurn else { break }
-            // Each approval request that expires publishes a notification.
-            let notificationBytes = events.count * WorkflowNotifier.estimatedNotificationSize
-            if step.kind == .approval, turn.isFull(adding: notificationBytes) { break }
+            if step.kind == .approval {
+                guard !turn.isFull(adding: decisionBytes) else { break }
+                // A decision publishes a notification. Its content goes to the log, and to that of the parent.
+                let contentSize = try turn.request(of: step)?.input?.utf8.count ?? 0
+                decisionBytes += WorkflowNotifier.estimatedNotificationSize + 2 * contentSize
+            }
             guard let result = try expire(step, of: workflow, turn: &turn) else { continue }
             events.append(.completion(StepCompletion(step.name, at: turn.now, result)))
         }
