@@ -305,7 +305,7 @@ struct CronTimes: Sendable {
         }
         var calendar = Calendar(identifier: .gregorian)
         let name = (timeZone ?? "UTC").truncated(toBytes: 100)
-        guard let zone = TimeZone(identifier: name) else {
+        guard name.isWellFormedTimeZone, let zone = TimeZone(identifier: name) else {
             throw OrchestraError(
                 .invalidArgument, "There is no time zone \"\(name)\".",
                 nextStep: "Use an identifier such as Europe/Berlin.")
@@ -414,5 +414,17 @@ struct CronTimes: Sendable {
             }
         }
         return nil
+    }
+}
+
+extension String {
+    /// Whether the text has the form of a name such as `Europe/Berlin`, or of an offset such as `GMT+01:00`.
+    ///
+    /// Foundation traps on some malformed offsets. It also ignores whatever follows a NUL, but caches every spelling.
+    fileprivate var isWellFormedTimeZone: Bool {
+        if ["GMT+", "GMT-", "UTC+", "UTC-"].contains(prefix(4).uppercased()) {
+            return dropFirst(4).wholeMatch(of: /[0-9]{1,2}([:.]?[0-5][0-9])?/.matchingSemantics(.unicodeScalar)) != nil
+        }
+        return allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "/_+-".contains($0)) }
     }
 }

@@ -74,4 +74,13 @@ import Testing
         }
         #expect(throws: OrchestraError.self) { try Schedule("x", cron: "* * * * *", timeZone: "Mars/Base") }
     }
+
+    @Test func malformedTimeZonesDoNotReachFoundation() throws {
+        for zone in ["GMT+01:z0", "UTC-01.!0", "UTC\0one", "GMT+1\0"] {
+            #expect(throws: OrchestraError.self) { try CronTimes("@daily", timeZone: zone) }
+        }
+        for zone in ["GMT+01:30", "UTC-5", "Etc/GMT+1", "America/Port-au-Prince"] {
+            _ = try CronTimes("@daily", timeZone: zone)
+        }
+    }
 }
