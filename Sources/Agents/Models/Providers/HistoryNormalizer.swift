@@ -13,6 +13,8 @@ struct HistoryNormalizer {
     private let provider: String
     private var result: [ChatMessage] = []
     private var usedIDs: Set<String> = []
+    /// The number in the latest generated id. Starting from it keeps the search for unused ids linear.
+    private var lastIDNumber = 0
     /// The calls of the latest assistant message, with their original ids and the results that have been found.
     private var openCalls: [(originalID: String, id: String, result: [ContentPart]?)] = []
 
@@ -130,10 +132,9 @@ struct HistoryNormalizer {
             case .nineCharacters: id.utf8.count == 9 && id.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber) }
             }
         var candidate = isValid ? id : ""
-        var number = usedIDs.count
         while candidate.isEmpty || !usedIDs.insert(candidate).inserted {
-            number += 1
-            candidate = "c\(10_000_000 + number)"
+            lastIDNumber = max(lastIDNumber, usedIDs.count) + 1
+            candidate = "c\(10_000_000 + lastIDNumber)"
         }
         return candidate
     }
