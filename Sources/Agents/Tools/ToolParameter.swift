@@ -34,7 +34,8 @@ public struct ToolParameter: Sendable {
     ///   - range: The allowed values of a number. The default is any value.
     ///   - length: The allowed number of characters of a string, or of elements of an array. The default is any number.
     ///   - pattern: A regular expression that must match somewhere in a string. Anchor it with `^` and `$` to match the
-    ///     whole string. An invalid pattern stops the program. The default is none.
+    ///     whole string. Without `^`, a long string can take quadratic time. An invalid pattern stops the program. The
+    ///     default is none.
     ///   - choices: The allowed values of a string. The default is any value.
     public init(
         _ name: String, _ description: String, range: ClosedRange<Double>? = nil, length: ClosedRange<Int>? = nil,
