@@ -226,4 +226,6 @@ struct StepEnded: GrainCommand {
     var contributors: Set<String>?
     /// Whether another user's text has reached the child. It is absent otherwise.
     var hasForeignInput: Bool?
+    /// See ``WorkflowInstance/isParent(ofChildStartedAt:)``.
+    var childStartedAt: Timestamp?
 }

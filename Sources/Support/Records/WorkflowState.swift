@@ -90,6 +90,7 @@ package struct WorkflowState: AvroRecord {
             {"name": "carriesApproval", "type": "boolean", "default": false, "doc": "Whether the output may represent an approval that is not tied to a single step. A parent must not reuse such an output."},
             {"name": "earlierApprovals", "type": {"type": "array", "items": "int"}, "default": [], "doc": "Hashes of the names of approval steps that earlier executions requested."},
             {"name": "approvals", "type": {"type": "array", "items": "int"}, "default": [], "doc": "Hashes of the names of all approval steps that were requested."},
+            {"name": "logStartedAt", "type": ["null", {"type": "long", "logicalType": "timestamp-millis"}], "default": null, "doc": "The time at which the approval log began. Children that were started before it belong to an earlier workflow with the same id."},
             {"name": "priority", "type": "int", "default": 0, "doc": "The priority of the workflow's tasks: 1 is high, 0 is normal and -1 is low."},
             {"name": "fairnessKey", "type": "string", "default": "", "doc": "The fairness key of the workflow's tasks."},
             {"name": "permit", "type": ["null", {
@@ -144,6 +145,9 @@ package struct WorkflowState: AvroRecord {
     package var earlierApprovals: [Int32]
     /// Hashes of the names of all approval steps that were requested.
     package var approvals: [Int32]
+    /// The time at which the approval log began. Children that were started before it belong to an earlier workflow
+    /// with the same id.
+    package var logStartedAt: Timestamp?
     /// The priority of the workflow's tasks: 1 is high, 0 is normal and -1 is low.
     package var priority: Int32
     /// The fairness key of the workflow's tasks.
@@ -182,6 +186,7 @@ package struct WorkflowState: AvroRecord {
         carriesApproval: Bool = false,
         earlierApprovals: [Int32] = [],
         approvals: [Int32] = [],
+        logStartedAt: Timestamp? = nil,
         priority: Int32 = 0,
         fairnessKey: String = "",
         permit: FlowPermit? = nil,
@@ -212,6 +217,7 @@ package struct WorkflowState: AvroRecord {
         self.carriesApproval = carriesApproval
         self.earlierApprovals = earlierApprovals
         self.approvals = approvals
+        self.logStartedAt = logStartedAt
         self.priority = priority
         self.fairnessKey = fairnessKey
         self.permit = permit
@@ -244,6 +250,7 @@ package struct WorkflowState: AvroRecord {
         carriesApproval = try reader.readBoolean()
         earlierApprovals = try reader.readArray { (reader: inout AvroReader) throws(AvroError) in try reader.readInt() }
         approvals = try reader.readArray { (reader: inout AvroReader) throws(AvroError) in try reader.readInt() }
+        logStartedAt = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readTimestamp() }
         priority = try reader.readInt()
         fairnessKey = try reader.readString()
         permit = try reader.readOptional(nullBranch: 0) { (reader: inout AvroReader) throws(AvroError) in try reader.readRecord(FlowPermit.self) }
@@ -276,6 +283,7 @@ package struct WorkflowState: AvroRecord {
         writer.writeBoolean(carriesApproval)
         writer.writeArray(earlierApprovals) { writer, value in writer.writeInt(value) }
         writer.writeArray(approvals) { writer, value in writer.writeInt(value) }
+        writer.writeOptional(logStartedAt, nullBranch: 0) { writer, value in writer.writeTimestamp(value) }
         writer.writeInt(priority)
         writer.writeString(fairnessKey)
         writer.writeOptional(permit, nullBranch: 0) { writer, value in value.write(to: &writer) }
@@ -308,6 +316,7 @@ package struct WorkflowState: AvroRecord {
         carriesApproval = try value.field("carriesApproval") { value throws(AvroError) in try value.booleanValue() }
         earlierApprovals = try value.field("earlierApprovals") { value throws(AvroError) in try value.arrayValue { value throws(AvroError) in try value.intValue() } }
         approvals = try value.field("approvals") { value throws(AvroError) in try value.arrayValue { value throws(AvroError) in try value.intValue() } }
+        logStartedAt = try value.field("logStartedAt") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try value.timestampValue() } }
         priority = try value.field("priority") { value throws(AvroError) in try value.intValue() }
         fairnessKey = try value.field("fairnessKey") { value throws(AvroError) in try value.stringValue() }
         permit = try value.field("permit") { value throws(AvroError) in try value.optionalValue { value throws(AvroError) in try FlowPermit(resolving: value) } }

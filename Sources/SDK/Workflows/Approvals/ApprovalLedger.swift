@@ -16,12 +16,15 @@ struct ApprovalLedger: Sendable {
     private var pastDecisionsEntry: Int32?
     /// Whether the workflow's output depends on an approval that does not name the step that it authorizes.
     var carriesApproval: Bool
+    /// The partition's time at which the approval log began, or `nil` in the state of an earlier build.
+    var logStartedAt: Timestamp?
 
     init(_ state: WorkflowState) {
         names = state.approvals
         earlierNames = state.earlierApprovals
         pastDecisionsEntry = state.pastDecisions
         carriesApproval = state.carriesApproval
+        logStartedAt = state.logStartedAt
     }
 
     func save(to state: inout WorkflowState) {
@@ -29,6 +32,7 @@ struct ApprovalLedger: Sendable {
         state.earlierApprovals = earlierNames
         state.pastDecisions = pastDecisionsEntry
         state.carriesApproval = carriesApproval
+        state.logStartedAt = logStartedAt
     }
 
     /// Remembers that a request has been made.

@@ -39,6 +39,8 @@ extension DurableList where Element == ApprovalLogEntry {
 struct LogApproval: GrainCommand {
     typealias Reply = NoReply
     var entry: ApprovalLogEntry
+    /// See ``WorkflowInstance/isParent(ofChildStartedAt:)``.
+    var childStartedAt: Timestamp?
 }
 
 extension WorkflowInstance {
@@ -62,7 +64,9 @@ extension WorkflowInstance {
                 turn.committedSize(ofList: DurableList.approvals.name) < ApprovalLogEntry.maximumUnshortenedSize
             try turn.append(hasRoom ? entry : entry.shortened, to: .approvals)
         }
-        if let parent { try turn.tell(LogApproval(entry: entry), to: WorkflowGrain.type, key: parent.workflow) }
+        guard let parent else { return }
+        try turn.tell(
+            LogApproval(entry: entry, childStartedAt: acceptedAt), to: WorkflowGrain.type, key: parent.workflow)
     }
 }
 

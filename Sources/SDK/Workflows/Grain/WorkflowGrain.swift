@@ -120,6 +120,7 @@ public struct WorkflowGrain: Grain {
         }
         Command(SubmitApproval.self) { grain, submission, turn in try await grain.decide(submission, &turn) }
         Command(LogApproval.self) { grain, command, turn in
+            guard grain.workflow.isParent(ofChildStartedAt: command.childStartedAt) else { return NoReply() }
             try grain.workflow.log(command.entry, &turn)
             return NoReply()
         }
@@ -245,7 +246,9 @@ public struct WorkflowGrain: Grain {
     }
 
     private mutating func childDidEnd(_ end: StepEnded, _ turn: inout Turn) async throws {
-        guard let step = pendingStep(end.step, ofKind: [.workflow]) else { return }
+        guard workflow.isParent(ofChildStartedAt: end.childStartedAt),
+            let step = pendingStep(end.step, ofKind: [.workflow])
+        else { return }
         let result: Result<Payload, OrchestraError>
         switch end.outcome {
         case .success(let output): result = .success(output)

@@ -110,6 +110,14 @@ struct WorkflowInstance: Sendable {
         if isVacant { throw WorkflowInstance.notFound(key) }
     }
 
+    /// Returns `false` if a child belongs to an earlier workflow with this id, which may have been another user's.
+    ///
+    /// - Parameter time: The time of this partition at which the child was started. Earlier builds do not send it.
+    func isParent(ofChildStartedAt time: Timestamp?) -> Bool {
+        guard let time, let start = approvals.logStartedAt else { return true }
+        return time >= start
+    }
+
     // MARK: Running and ending
 
     /// Stores the values that the function has set.

@@ -96,6 +96,8 @@ extension WorkflowGrain {
             workflowId: turn.key, workflow: start.workflow, input: start.input.text, inputDigest: start.digest,
             acceptedAt: turn.now, gateway: "", traceParent: turn.traceParent, inputIsJSON: start.input.isJSON,
             startAt: start.startAt, priority: start.priority ?? 0, fairnessKey: start.fairnessKey ?? "")
+        // A run that replaces a finished one continues its approval log.
+        let logStartedAt = workflow.isVacant ? turn.now : workflow.approvals.logStartedAt
         if !workflow.isVacant, let signal = start.signal {
             let existing = summary(turn.key)
             guard workflow.name == start.workflow, existing.acceptsRepeatedStart(from: caller) else {
@@ -134,6 +136,7 @@ extension WorkflowGrain {
             }
         }
         try await create(event, command: start, &turn)
+        workflow.approvals.logStartedAt = logStartedAt
         if let origin = start.origin { turn.audit("fork", by: caller, details: ["original": origin]) }
         return turn.key
     }
@@ -153,6 +156,7 @@ extension WorkflowGrain {
         try workflow.erasure.removeTombstone(&turn)
         workflow.name = event.workflow
         workflow.acceptedAt = event.acceptedAt
+        workflow.approvals.logStartedAt = turn.now
         workflow.startedAt = max(event.startAt ?? turn.now, turn.now)
         workflow.tracer.traceParent = event.traceParent
         workflow.inputDigest = event.inputDigest
@@ -297,7 +301,7 @@ extension WorkflowGrain {
 
     /// Sends this workflow's result to the step of the parent workflow.
     private func report(_ outcome: StepCompletion.Outcome, to parent: StepID, _ turn: inout Turn) throws {
-        var end = StepEnded(step: parent.number, outcome: outcome)
+        var end = StepEnded(step: parent.number, outcome: outcome, childStartedAt: workflow.acceptedAt)
         if case .success = outcome, workflow.approvals.carriesApproval { end.carriesApproval = true }
         let contributors = try workflow.access.owner().fields.otherRequesters
         if !contributors.isEmpty { end.contributors = contributors }

@@ -276,6 +276,22 @@ func failure(of body: () async throws -> Any) async -> OrchestraError.Code? {
         #expect(try await root.decisions() == [decision])
     }
 
+    @Test func aUserWhoTakesADeletedIDDoesNotReceiveLateDecisions() async throws {
+        let other = try await ada.start(Asking(details: "100"), id: "other")
+        try await cluster.client.workflow(Asking.self, id: other.id).submitApproval("ask", Approval(isApproved: true))
+        let decision = try #require(await other.decisions().first)
+        let root = try await ada.start(AskingBelow(depth: 2), id: "root")
+        try await cluster.advance(by: .seconds(1))
+        try await delete(root.id)
+        let mallory = try cluster.client(as: Caller(tenant: "acme", user: "mallory"))
+        let taken = try await mallory.start(Tree(depth: 0), id: "root")
+
+        let late = LogApproval(entry: .decided(id: StepID(workflow: "\(root.id).0.0", number: 0), decision: decision))
+        _ = try await cluster.client.grain(WorkflowGrain.self, key: "\(root.id).0").send(late)
+        try await cluster.advance(by: .seconds(1))
+        #expect(try await taken.decisions().isEmpty)
+    }
+
     @Test func deletingAChildFailsItsParentsStep() async throws {
         let parent = try await ada.start(Tree(depth: 1), id: "tree")
         try await cluster.advance(by: .seconds(1))
