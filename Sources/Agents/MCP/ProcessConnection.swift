@@ -22,6 +22,8 @@ final class ProcessConnection: MCPConnection {
         var end: OrchestraError?
         /// The most recent bytes of the process's standard error.
         var errorOutput: [UInt8] = []
+        /// Whether the process has been asked to call a tool. Its standard error can then have any user's data.
+        var hasCalledTool = false
     }
 
     /// The number of characters of standard error to report when the process exits.
@@ -52,7 +54,10 @@ final class ProcessConnection: MCPConnection {
         let wait = OneShot<Result<JSONValue, OrchestraError>>()
         let id = try begin(wait)
         let line = message.json(id: id).jsonText
-        state.withLock { $0.unsent[id] = line }
+        state.withLock { state in
+            state.unsent[id] = line
+            if message.name != nil { state.hasCalledTool = true }
+        }
         inputs.continuation.yield(.request(id: id))
         let cancelled = OrchestraError(.outcomeUnknown, "The request to the MCP server \(name) was cancelled.")
         let answer = await withTimeout(time) { await wait.value(ifCancelled: .failure(cancelled)) }
@@ -91,7 +96,7 @@ final class ProcessConnection: MCPConnection {
         var options = PlatformOptions()
         options.processGroupID = 0
         options.teardownSequence = [.send(signal: .kill, toProcessGroup: true, allowedDurationToNextStep: .zero)]
-        var reason: String
+        let ending: String
         do {
             let ended = try await Subprocess.run(
                 .name("sh"), arguments: ["-c", command],
@@ -129,13 +134,14 @@ final class ProcessConnection: MCPConnection {
                     _ = try? await group.next()
                 }
             }
-            reason = "The process ended with status \(ended.terminationStatus)"
+            ending = "The process ended with status \(ended.terminationStatus)"
         } catch {
-            reason = "\(error)"
+            ending = "\(error)"
         }
         let output = Secrets.shared.redacting(String(decoding: state.withLock { $0.errorOutput }, as: UTF8.self))
         let text = String(output.suffix(ProcessConnection.reportedErrorLength)).trimmingWhiteSpace()
-        if !text.isEmpty { reason += ". Standard error: \(text)" }
+        let loggedReason = text.isEmpty ? ending : "\(ending). Standard error: \(text)"
+        let reason = state.withLock { $0.hasCalledTool } ? "\(ending). See the worker's log." : loggedReason
         let waiting = state.withLock { state in
             state.end = OrchestraError(.unavailable, "The MCP server \(name) is unavailable. \(reason)")
             defer { state.waiting = [:] }
@@ -143,8 +149,8 @@ final class ProcessConnection: MCPConnection {
         }
         let error = OrchestraError(.outcomeUnknown, "The MCP server \(name) exited during a request. \(reason)")
         for wait in waiting { wait.resolve(.failure(error)) }
-        if !waiting.isEmpty {
-            logger.warning("MCP server exited", metadata: ["server": "\(name)", "reason": "\(reason)"])
+        if !waiting.isEmpty || !Task.isCancelled {
+            logger.warning("MCP server exited", metadata: ["server": "\(name)", "reason": "\(loggedReason)"])
         }
     }
 

@@ -95,6 +95,19 @@ import Testing
         await connection.close()
     }
 
+    @Test func standardErrorIsOnlyLoggedOnceAToolHasBeenCalled() async throws {
+        let connection = ProcessConnection(
+            "read question; echo 'the salary of Ada' >&2; exit 3", name: "test", logger: Logger(label: "test"))
+        let message = MCPMessage(method: "tools/call", parameters: [:], name: "look_up")
+        for code in [OrchestraError.Code.outcomeUnknown, .unavailable] {
+            let error = await #expect(throws: OrchestraError.self) {
+                try await connection.exchange(message, revision: "1", timeout: .seconds(20))
+            }
+            #expect(error?.code == code && error?.description.contains("salary") == false)
+        }
+        await connection.close()
+    }
+
     @Test func respondsToPing() async throws {
         let script = #"""
             read question
