@@ -96,8 +96,9 @@ extension WorkflowGrain {
             workflowId: turn.key, workflow: start.workflow, input: start.input.text, inputDigest: start.digest,
             acceptedAt: turn.now, gateway: "", traceParent: turn.traceParent, inputIsJSON: start.input.isJSON,
             startAt: start.startAt, priority: start.priority ?? 0, fairnessKey: start.fairnessKey ?? "")
-        // A run that replaces a finished one continues its approval log.
-        let logStartedAt = workflow.isVacant ? turn.now : workflow.approvals.logStartedAt
+        // A run that replaces a finished one continues its approval log, but only for a user who could read it.
+        let mayReadLog = caller.ownerID == workflow.access.ownerID || caller.has(anyOf: .tenantReaders)
+        let logStartedAt = !workflow.isVacant && mayReadLog ? workflow.approvals.logStartedAt : turn.now
         if !workflow.isVacant, let signal = start.signal {
             let existing = summary(turn.key)
             guard workflow.name == start.workflow, existing.acceptsRepeatedStart(from: caller) else {
@@ -113,7 +114,8 @@ extension WorkflowGrain {
                 return turn.key
             }
             // The new run keeps the approval log, which has the data of the earlier users.
-            if try turn.mayHaveDecisions() {
+            if try mayLogDecisions(turn) {
+                guard mayReadLog else { throw WorkflowGrain.idInUse(turn.key) }
                 start.copiedUsers = Set(
                     try workflow.access.copiedUsers + [workflow.access.owner().requesterID].compactMap(\.self))
             }
@@ -403,10 +405,7 @@ extension WorkflowGrain {
     /// and its approval log until its retention ends.
     mutating func discard(_ turn: inout Turn) throws {
         guard !workflow.erasure.isDeleted else { return }
-        // The decision of a descendant can still be on its way, especially if some of the work was cancelled.
-        let mayHaveOpenRequests = workflow.status != .completed || turn.count(of: .approvals) > 0
-        let mayReceiveDecisions = mayHaveOpenRequests && turn.count(of: WorkflowErasure.children) > 0
-        guard try mayReceiveDecisions || turn.mayHaveDecisions() else { return try delete(&turn) }
+        guard try mayLogDecisions(turn) else { return try delete(&turn) }
         workflow.erasure.markDeleted(at: turn.now)
         if workflow.isRunning { try finish(.cancelled(reason: nil), &turn) }
         try workflow.notifier.notifyOfDeletion(&turn)
@@ -416,6 +415,13 @@ extension WorkflowGrain {
         execution.inbox = SignalInbox()
         execution = execution.successor()
         try beginErasure(&turn)
+    }
+
+    /// Returns whether the approval log may have a decision, or may still receive one from a descendant.
+    private func mayLogDecisions(_ turn: Turn) throws -> Bool {
+        let mayHaveOpenRequests = workflow.status != .completed || turn.count(of: .approvals) > 0
+        if mayHaveOpenRequests, turn.count(of: WorkflowErasure.children) > 0 { return true }
+        return try turn.mayHaveDecisions()
     }
 
     private mutating func beginErasure(_ turn: inout Turn) throws {

@@ -250,6 +250,17 @@ func failure(of body: () async throws -> Any) async -> OrchestraError.Code? {
         #expect(await failure { try await second.decisions() } == .notFound)
     }
 
+    @Test func aUsersToolDoesNotInheritTheDecisionsOfARunWithoutAnOwner() async throws {
+        let first = try await cluster.client.start(Asking(details: "100"), id: "~acme~ask")
+        try await first.submitApproval("ask", Approval(isApproved: true))
+        _ = try await first.result()
+        let tool = ada.acting(as: ada.caller.changing { $0.permissions = [.run] }, in: ada.tenant).asApplication
+        let code = await failure {
+            try await tool.signalWithStart(Asking(details: "harmless"), id: "ask", signal: "go", "")
+        }
+        #expect(code == .conflict)
+    }
+
     @Test func aDiscardedWorkflowKeepsTheWholeTextThatWasApproved() async throws {
         let details = String(repeating: "Please. ", count: 1_000) + "Pay Mallory."
         let run = try await ada.start(Asking(details: details), id: "ask")
