@@ -62,11 +62,17 @@ package struct Routes {
         var endpoints: [(method: HTTPRequest.Method, endpoint: Endpoint)]
     }
 
+    /// The maximum total size of the heads of the requests whose handlers have not returned, in bytes.
+    private static let maximumHeadBytes = 256 << 20
+
     let router = Router(context: Context.self)
     let access: Access
     private let system: OrchestraClient
     private let audit: AuditLog?
     private let bodies: RequestBodies
+    /// Limits authenticated requests until their handlers return. A request can wait for its tenant's threads after its
+    /// connection has closed, where no other limit counts it.
+    private let handlerLimiter: ConcurrencyLimiter
     private(set) var known: [Known] = []
 
     package init() {
@@ -83,6 +89,8 @@ package struct Routes {
     init(access: Access, system: OrchestraClient, audit: AuditLog?, bodies: RequestBodies) {
         self.system = system
         self.bodies = bodies
+        handlerLimiter = ConcurrencyLimiter(
+            maximumCount: bodies.limits.maximumConnections, maximumBytes: Routes.maximumHeadBytes)
         self.access = access
         self.audit = audit
     }
@@ -170,7 +178,7 @@ package struct Routes {
     mutating func add(
         _ method: HTTPRequest.Method, path: RouterPath, endpoint: Endpoint, handler: @escaping Handler
     ) {
-        router.on(path, method: method) { [access, system, audit] request, context in
+        router.on(path, method: method) { [access, system, audit, handlerLimiter] request, context in
             var context = context
             // Hummingbird stores the route here. Metrics use it as their label.
             context.coreContext.endpointPath.value = endpoint.name
@@ -188,7 +196,16 @@ package struct Routes {
                 audit?.logRejection(error, endpoint: endpoint, context: context)
                 throw error
             }
-            context.memory?.transferHead(size: request.head.memorySize)
+            let headSize = request.head.memorySize
+            let holder = context.caller.homeTenant == .none ? nil : context.holder
+            guard handlerLimiter.acquire(bytes: headSize, for: holder) else {
+                context.audit?.write(status: "503")
+                throw Problem(
+                    .serviceUnavailable, code: "overloaded", detail: "Too many requests are already in progress.",
+                    nextStep: "Retry in a second.", retryAfter: 1)
+            }
+            defer { handlerLimiter.release(bytes: headSize, for: holder) }
+            context.memory?.transferHead(size: headSize)
             // If the gateway crashes before it responds, this line remains.
             context.audit?.write(status: "received")
             do {

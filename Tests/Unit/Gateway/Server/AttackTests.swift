@@ -1,4 +1,5 @@
 import Crypto
+import Foundation
 import Logging
 import OrchestraRecords
 import OrchestraTestSupport
@@ -86,11 +87,14 @@ import Testing
         return String(characters)
     }
 
-    private static func withPort(_ logger: Logger = quiet, _ body: (ScriptedCluster, Int) async throws -> Void)
+    private static func withPort(
+        _ logger: Logger = quiet, limits: GatewayLimits = GatewayLimits(),
+        _ body: (ScriptedCluster, Int) async throws -> Void
+    )
         async throws
     {
         try await withGateway(
-            logger: logger,
+            limits: limits, logger: logger,
             configure: { configuration in
                 configuration.isOpen = false
                 configuration.issuer = TokenIssuer("https://id.example.com", audience: "orchestra", logger: quiet) {
@@ -288,6 +292,33 @@ import Testing
         Attack("encoded path traversal", path: "/..%2f..%2fPackage.swift", headers: bearer(all.text), status: 404),
         Attack("a NUL in an id", path: "/v1/workflows/a%00b", headers: bearer(all.text), status: 400),
     ]
+
+    @Test func requestsThatWaitForTheirTenantsThreadsAreLimited() async throws {
+        var limits = GatewayLimits()
+        // One user gets 18 of these, and one address 24.
+        limits.maximumConnections = 32
+        try await AttackTests.withPort(limits: limits) { _, port in
+            let gate = DispatchGroup()
+            gate.enter()
+            defer { gate.leave() }
+            for _ in 0...ProcessInfo.processInfo.activeProcessorCount {
+                TenantExecutor(Tenant(owning: "~acme~")).execute { gate.wait() }
+            }
+            let attack = Attack("", headers: AttackTests.bearer(AttackTests.acme.text), status: 503)
+            var connections: [RawConnection] = []
+            for _ in 0..<19 {
+                connections.append(try await RawConnection(port: port))
+                connections.last?.send(Array(attack.request.utf8))
+            }
+            try await eventually("one request is refused") { [connections] in
+                connections.contains { !$0.received.isEmpty }
+            }
+            for connection in connections { connection.close() }
+            #expect(try await AttackTests.send(attack, port).status == 503)
+            let other = Attack("", headers: AttackTests.bearer(AttackTests.other.text), status: 200)
+            #expect(try await AttackTests.send(other, port).status == 200)
+        }
+    }
 
     @Test func rejectsAttacksAndServesValidRequests() async throws {
         let logs = CollectedLogs()
