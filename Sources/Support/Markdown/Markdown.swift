@@ -22,6 +22,9 @@ package enum Markdown {
     private static let maximumDepth = 20
     /// The parser fills short table rows with cells, so a small text could otherwise create millions of nodes.
     private static let maximumTableCells = 5_000
+    /// The parser passes all open lists for each line. This limits the product of the lines and their widest margin.
+    private static let maximumNestingWork = 4_000_000
+    private static let marginCharacters = Set(" \t>-+*.)0123456789".utf8)
 
     /// Many links can refer to one definition, so a small text could otherwise repeat a long URL thousands of times.
     private static let maximumURLBytes = 64 << 10
@@ -37,7 +40,9 @@ package enum Markdown {
 
     /// Returns the nodes of a text. A text above ``maximumBytes`` is returned as a single string.
     package static func parse(_ text: String) -> [Node] {
-        guard text.utf8.count <= maximumBytes else { return [.string(text)] }
+        guard text.utf8.count <= maximumBytes, nestingWork(of: text) <= maximumNestingWork else {
+            return [.string(text)]
+        }
         _ = registration
         let parser = cmark_parser_new(CMARK_OPT_DEFAULT)
         defer { cmark_parser_free(parser) }
@@ -51,6 +56,14 @@ package enum Markdown {
         defer { cmark_node_free(document) }
         var urlBytes = 0
         return children(of: document, depth: 0, &urlBytes) ?? [.string(text)]
+    }
+
+    private static func nestingWork(of text: String) -> Int {
+        // The parser skips a byte order mark.
+        let lines = text.utf8.trimmingPrefix("\u{FEFF}".utf8).split(omittingEmptySubsequences: false) {
+            $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r")
+        }
+        return lines.count * (lines.map { $0.prefix(while: marginCharacters.contains).count }.max() ?? 0)
     }
 
     /// Returns `nil` if the nodes are nested too deeply, or if their URLs are too long.

@@ -15,6 +15,8 @@ struct InspectionEndpoint: Sendable {
     private static let maximumInputBytes = 1 << 20
 
     let limits: GatewayLimits
+    /// The parser copies a URL for every reference to it, so a hostile text takes 200 MB while it is parsed.
+    private let markdownQueues = TenantQueues(concurrency: 2)
 
     func add(to routes: inout Routes) {
         routes.get(
@@ -153,7 +155,7 @@ struct InspectionEndpoint: Sendable {
     private func markdown(_ body: API.MarkdownRequest, request: Request, context: Routes.Context) async throws
         -> Reply<API.MarkdownDocuments>
     {
-        try await InspectionEndpoint.parse(body.texts)
+        try await markdownQueues.run(for: context.caller.homeTenant) { try await InspectionEndpoint.parse(body.texts) }
     }
 
     /// Parses on another thread than the event loop, because an unusual text can take long.

@@ -39,6 +39,12 @@ import Testing
         }
     }
 
+    @Test func doesNotParseADeepListWithManyLines() {
+        let text = String(repeating: "- ", count: 8_000) + "a" + String(repeating: "\n", count: 16_000)
+        // The parser would need ten seconds of processor time.
+        #expect(ContinuousClock().measure { _ = Markdown.parse(text) } < .seconds(2))
+    }
+
     @Test func doesNotExpandAWideTableWithShortRows() {
         let header = String(repeating: "a|", count: 2_000) + "\n" + String(repeating: "-|", count: 2_000) + "\n"
         let text = header + String(repeating: "x\n", count: 5_000)
