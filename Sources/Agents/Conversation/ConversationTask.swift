@@ -166,14 +166,8 @@ extension AgentContext {
         do throws(OrchestraError) {
             var entries = try await cluster.acrossTenants.conversationEntries(
                 count, in: workflowID, cache: transcripts.map { ($0, runID) })
-            for index in entries.indices {
-                // Only the interrupted agent knows whether it has input middleware.
-                guard var failure = entries[index].asFailure, case .dependsOnMiddleware(let agent) = failure.disclosure,
-                    reviewsInput || agent != agentName
-                else { continue }
-                failure.disclosure = .forbidden
-                entries[index] = .failure(failure)
-            }
+            // Only the interrupted agent knows whether it has input middleware.
+            entries.withholdUncheckedTurns(exceptThoseOf: reviewsInput ? nil : agentName)
             let context = ModelContext(entries)
             guard entries.contains(where: { $0.body?.blob != nil }) else { return context }
             return ModelContext(try await cluster.blobs.loadingMessages(of: entries, at: context.usedIndices))

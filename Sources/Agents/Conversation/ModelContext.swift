@@ -195,3 +195,18 @@ struct ModelContext {
         return (summary.map { [$0.content] } ?? []) + lines
     }
 }
+
+extension [ConversationEntry] {
+    /// Keeps the turns that were interrupted before input middleware could check them from reaching a model.
+    ///
+    /// - Parameter exempt: An agent that is known to have no input middleware.
+    mutating func withholdUncheckedTurns(exceptThoseOf exempt: String? = nil) {
+        for index in indices {
+            guard var failure = self[index].asFailure, case .dependsOnMiddleware(let agent) = failure.disclosure,
+                agent != exempt
+            else { continue }
+            failure.disclosure = .forbidden
+            self[index] = .failure(failure)
+        }
+    }
+}

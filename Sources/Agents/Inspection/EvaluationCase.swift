@@ -160,7 +160,9 @@ extension RecordedTranscript {
             let first = range.first(where: { entries[$0].response?.call != nil }),
             let agent = entries[first].response?.call?.agent
         else { return nil }
-        var history = ModelContext(Array(entries[..<first])).messages.map(\.withoutProviderData)
+        var earlier = Array(entries[..<first])
+        earlier.withholdUncheckedTurns()
+        var history = ModelContext(earlier).messages.map(\.withoutProviderData)
         guard let input = history.popLast() else { return nil }
         let rest = RecordedTranscript(entries: Array(entries[first...range.upperBound]))
         let calls = rest.toolCalls
