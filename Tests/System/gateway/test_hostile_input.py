@@ -130,6 +130,12 @@ class TestHostileInput(ChannelCase):
             assert ada.finish(id)["status"] == "completed"
         assert self.cluster.pids() == self.pids, "A node has crashed."
 
+    def test_a_search_for_a_joining_character_and_a_nul_is_answered(self):
+        # Foundation's version of `String.contains` traps on these two texts.
+        ada = self.user("ada")
+        ada.finish(ada.start("conversation", {"agent": "clerk", "input": "\u0323a\u0323\u0600"}))
+        assert ada.get("/v1/conversations?text=%D8%80%00")["conversations"] == []
+
     def test_a_header_with_many_combining_marks_is_refused(self):
         headers = {"Origin": ("a" + "\u0301" * 31).encode()}
         assert request(self.cluster.gateway, "GET", "/healthz", headers=headers).status == 400
