@@ -102,8 +102,11 @@ import Testing
             desk.evict()
             _ = try await desk.workflow.send(SubmitApproval(step: 24, Approval(isApproved: true)))
             try await eventually("the workflow has completed") {
-                // Each turn schedules the next one after a short delay.
-                desk.bench.clock.advance(.milliseconds(10))
+                // Each turn schedules the next one after a short delay. Moving the clock during a turn would use up its
+                // timeout.
+                if let checkAt = try desk.state.execution.checkAt, checkAt > desk.bench.clock.wall {
+                    desk.bench.clock.advance(.milliseconds(10))
+                }
                 return try desk.state.status == .completed
             }
             #expect(try desk.state.output == "16800000 true")
