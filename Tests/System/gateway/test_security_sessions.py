@@ -260,8 +260,8 @@ class TestSessionAttack(ChannelCase):
             for type, members in requests:
                 reply = client.ask(type, **members)
                 if name == "another tenant" and "agent" in members:
-                    # An id with a foreign prefix names a new conversation in the caller's own tenant.
-                    assert reply["data"]["conversationId"] == f"~other~{chat}"
+                    # The id would name a new conversation in the caller's own tenant, but users cannot choose a `~`.
+                    assert reply["error"]["code"] == "invalidArgument"
                 else:
                     code = reply.get("error", {}).get("code")
                     assert code in ("notFound", "forbidden", "conflict"), (name, type, reply)
